@@ -1,10 +1,15 @@
 //! The one table of the kinds that are served: names, scope, verbs' subresources.
 //! Adding a kind starts with a row here; what is particular about it is in `engine/src/kinds/`.
+//! The kinds that users define come behind the table, in `kind/custom.rs`.
+
+mod custom;
 
 use std::fmt;
 
-/// A kind of object that Skiff serves: its place in the table. The order is that of keys. Stored commands
-/// name a kind by its [`KindInfo::name`], so rows may be added anywhere.
+pub use custom::CustomKind;
+
+/// A kind of object that Skiff serves: its place in the table, or behind it. The order is that of keys, and
+/// holds for this process only: what is stored names a kind by its [`Kind::stored_name`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind(u16);
 
@@ -15,6 +20,17 @@ pub enum Scope {
     Cluster,
     /// A set of names for each namespace.
     Namespaced,
+}
+
+impl Scope {
+    /// Kubernetes' word for it.
+    #[must_use]
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Cluster => "Cluster",
+            Self::Namespaced => "Namespaced",
+        }
+    }
 }
 
 /// A part of an object, or an action on it, with a path of its own.
@@ -58,7 +74,8 @@ pub struct KindInfo {
     pub since: u16,
     /// The API group; empty for the core group.
     pub group: &'static str,
-    /// The version served.
+    /// The version served. A custom kind may have several, and has none here on servers: see
+    /// [`Resource`](crate::Resource).
     pub version: &'static str,
     /// The name in `kind:`.
     pub name: &'static str,
@@ -149,6 +166,8 @@ kinds! {
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
     ReplicaSet, 1, "apps", "replicasets", "replicaset", ["rs"], Namespaced, ["all"], [Status, Scale];
+    CustomResourceDefinition, 6, "apiextensions.k8s.io", "customresourcedefinitions", "customresourcedefinition",
+        ["crd", "crds"], Cluster, ["api-extensions"], [Status];
     Lease, 1, "coordination.k8s.io", "leases", "lease", [], Namespaced, [], [];
     EndpointSlice, 2, "discovery.k8s.io", "endpointslices", "endpointslice", [], Namespaced, [], [];
     Ingress, 2, "networking.k8s.io", "ingresses", "ingress", ["ing"], Namespaced, [], [Status];
@@ -158,29 +177,28 @@ kinds! {
 }
 
 impl Kind {
-    /// Every kind, in the order of the table.
+    /// Every kind of the table, in its order.
     pub fn all() -> impl Iterator<Item = Self> {
         TABLE.iter().map(|info| info.kind)
     }
 
-    /// The kind's row in the table.
+    /// What is known of the kind by itself.
     #[must_use]
-    #[expect(
-        clippy::indexing_slicing,
-        reason = "a unit test checks that row n describes kind n"
-    )]
     pub fn info(self) -> &'static KindInfo {
-        &TABLE[usize::from(self.0)]
+        match TABLE.get(usize::from(self.0)) {
+            Some(info) => info,
+            None => custom::info(self),
+        }
     }
 
     /// Finds a kind by `apiVersion` and `kind`.
     #[must_use]
     pub fn find(api_version: &str, name: &str) -> Option<Self> {
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-        TABLE
-            .iter()
-            .find(|info| info.group == group && info.version == version && info.name == name)
-            .map(|info| info.kind)
+        let is_it =
+            |info: &&KindInfo| info.group == group && info.version == version && info.name == name;
+        let found = TABLE.iter().find(is_it).map(|info| info.kind);
+        found.or_else(|| custom::discovered(|info| is_it(&info)))
     }
 
     /// Finds a kind by its group, empty for the core group, and `kind`, whatever the version: it is
@@ -193,8 +211,8 @@ impl Kind {
             .map(|info| info.kind)
     }
 
-    /// Finds a kind by its name alone, as stored commands have it. References of objects carry a group,
-    /// and kinds of other groups may have the same name: see [`Kind::in_group`].
+    /// Finds a kind of the table by its name alone. References of objects carry a group, and kinds of
+    /// other groups may have the same name: see [`Kind::in_group`].
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         TABLE
@@ -218,20 +236,18 @@ impl Kind {
     pub fn by_alias(alias: &str) -> Option<Self> {
         let alias = alias.to_ascii_lowercase();
         let (word, rest) = alias.split_once('.').unwrap_or((&alias, ""));
-        TABLE
-            .iter()
-            .find(|info| {
-                let named = info.plural == word
-                    || info.singular == word
-                    || info.short_names.contains(&word);
-                let group = rest == info.group
-                    || rest
-                        .strip_prefix(info.version)
-                        .and_then(|r| r.strip_prefix('.'))
-                        == Some(info.group);
-                named && (rest.is_empty() || group)
-            })
+        let is_it = |info: &KindInfo| {
+            let named =
+                info.plural == word || info.singular == word || info.short_names.contains(&word);
+            let versioned = rest.strip_prefix(info.version);
+            let group = rest == info.group
+                || versioned.and_then(|r| r.strip_prefix('.')) == Some(info.group);
+            named && (rest.is_empty() || group)
+        };
+        let found = TABLE.iter().find(|info| is_it(info));
+        found
             .map(|info| info.kind)
+            .or_else(|| custom::discovered(is_it))
     }
 }
 

@@ -2,11 +2,13 @@
 //! times, `Status` errors, manifests, images' names, gateways and canaries. Knows nothing of the other crates and does no I/O.
 
 pub mod canary;
+pub mod definition;
 pub mod duration;
 pub mod gateway;
 pub mod identity;
 pub mod image;
 pub mod json;
+pub mod jsonpath;
 mod key;
 mod kind;
 mod labels;
@@ -15,6 +17,7 @@ mod node;
 mod object;
 pub mod protobuf;
 pub mod quantity;
+mod resource;
 pub mod schema;
 mod selector;
 mod status;
@@ -25,10 +28,11 @@ mod typed;
 mod view;
 
 pub use key::{Key, Revision, Uid};
-pub use kind::{Kind, KindInfo, Scope, Subresource};
+pub use kind::{CustomKind, Kind, KindInfo, Scope, Subresource};
 pub use labels::Labels;
 pub use node::{OLD_LABELS, is_nodes_own_label};
 pub use object::{Malformed, Object};
+pub use resource::{Custom, Resource};
 pub use selector::{FieldSelector, LabelSelector, SelectorError};
 pub use status::{Cause, Details, Reason, Status};
 pub use support::{Unmet, unmet};

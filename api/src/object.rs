@@ -2,7 +2,8 @@
 //!
 //! The bytes are the object's JSON with sorted keys and without `metadata.resourceVersion`, which
 //! is known only when the write is applied: it is spliced in when the object is written out.
-//! So answering a read copies bytes and encodes nothing.
+//! So answering a read copies bytes and encodes nothing. Before the JSON of a custom resource is a line that
+//! names its kind, so that the bytes can be read without its definition.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,8 +13,9 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
+use crate::definition::Definition;
 use crate::key::{Key, Revision};
-use crate::kind::{Kind, Scope};
+use crate::kind::Kind;
 use crate::view::{Meta, NodeView, PodView, ServiceView, View};
 
 /// Why a value is not an object that Skiff can hold.
@@ -47,9 +49,14 @@ struct Data {
     meta: Meta,
     view: View,
     body: Box<[u8]>,
+    /// Where in `body` the JSON begins.
+    json: usize,
     /// Where in `body` the resourceVersion belongs: right behind `"metadata":{`.
     splice: usize,
 }
+
+/// How the JSON of nearly every object begins: few fields come before this one.
+const VERSION: &[u8] = b"{\"apiVersion\":\"";
 
 /// What of a stored object is read at once.
 #[derive(Deserialize)]
@@ -69,30 +76,36 @@ impl Object {
     /// # Errors
     /// [`Malformed`] if it has no name or is of no kind that is served.
     pub fn from_value(value: Value) -> Result<Self, Malformed> {
-        Self::with_owners(value, None)
+        let kind = find_kind(text(&value["apiVersion"]), text(&value["kind"]))?;
+        Self::new(kind, value, None)
     }
 
-    /// The same with these `metadata.managedFields`, as JSON. The value has none.
+    /// Makes an object of this kind, with these `metadata.managedFields`, as JSON, if the value has none.
     ///
     /// # Errors
-    /// As for [`Object::from_value`].
-    pub fn with_owners(mut value: Value, owners: Option<&str>) -> Result<Self, Malformed> {
-        let key = read_key(&value)?;
+    /// [`Malformed`] if it has no name.
+    pub fn new(kind: Kind, mut value: Value, owners: Option<&str>) -> Result<Self, Malformed> {
+        let key = read_key(kind, &value)?;
         if let Some(Value::Object(meta)) = value.get_mut("metadata") {
             meta.remove("resourceVersion");
         }
         let Value::Object(fields) = &value else {
             return Err(Malformed::Json("not a map".into()));
         };
-        let (body, splice) =
-            write_sorted(fields, owners).map_err(|err| Malformed::Json(err.to_string()))?;
-        let meta = Meta::read(&value);
-        let view = View::read(key.kind, &value);
+        let mut body = Vec::with_capacity(1024);
+        if kind.is_custom() {
+            body.extend_from_slice(kind.stored_name().as_bytes());
+            body.push(b'\n');
+        }
+        let json = body.len();
+        let splice = write_sorted(fields, owners, &mut body)
+            .map_err(|err| Malformed::Json(err.to_string()))?;
         let data = Data {
             key,
-            meta,
-            view,
+            meta: Meta::read(&value),
+            view: View::read(kind, &value),
             body: body.into_boxed_slice(),
+            json,
             splice,
         };
         Ok(Self {
@@ -108,25 +121,31 @@ impl Object {
     /// [`Malformed`] if the text is not such an object.
     pub fn from_body(body: &[u8]) -> Result<Self, Malformed> {
         let malformed = |err: serde_json::Error| Malformed::Json(err.to_string());
-        let parts: Parts<'_> = serde_json::from_slice(body).map_err(malformed)?;
+        let (name, json) = split_name(body);
+        let parts: Parts<'_> = serde_json::from_slice(json).map_err(malformed)?;
+        let kind = match name {
+            Some(name) => Kind::by_stored_name(name).ok_or_else(|| Malformed::UnknownKind {
+                api_version: parts.api_version.to_string(),
+                kind: name.to_owned(),
+            })?,
+            None => find_kind(&parts.api_version, &parts.kind)?,
+        };
         let metadata = parts.metadata.get();
-        let value = json!({
-            "apiVersion": parts.api_version,
-            "kind": parts.kind,
-            "metadata": serde_json::from_str::<Value>(metadata).map_err(malformed)?,
-        });
-        let key = read_key(&value)?;
+        let value =
+            json!({"metadata": serde_json::from_str::<Value>(metadata).map_err(malformed)?});
+        let key = read_key(kind, &value)?;
         if value.pointer("/metadata/resourceVersion").is_some() {
-            return Self::from_value(serde_json::from_slice(body).map_err(malformed)?);
+            return Self::new(kind, serde_json::from_slice(json).map_err(malformed)?, None);
         }
-        let view = if View::is_of(key.kind) {
-            let whole = serde_json::from_slice(body).map_err(malformed)?;
-            View::read(key.kind, &whole)
+        let view = if View::is_of(kind) {
+            let whole = serde_json::from_slice(json).map_err(malformed)?;
+            View::read(kind, &whole)
         } else {
             View::Other
         };
         let data = Data {
             key,
+            json: body.len() - json.len(),
             meta: Meta::read(&value),
             view,
             // Behind the brace that the metadata begins with.
@@ -179,31 +198,40 @@ impl Object {
     /// The summary, if it is a pod.
     #[must_use]
     pub fn pod(&self) -> Option<&PodView> {
-        match &self.data.view {
-            View::Pod(pod) => Some(pod),
-            View::Node(_) | View::Service(_) | View::Other => None,
-        }
+        let View::Pod(pod) = &self.data.view else {
+            return None;
+        };
+        Some(pod)
     }
 
     /// The summary, if it is a node.
     #[must_use]
     pub fn node(&self) -> Option<&NodeView> {
-        match &self.data.view {
-            View::Node(node) => Some(node),
-            View::Pod(_) | View::Service(_) | View::Other => None,
-        }
+        let View::Node(node) = &self.data.view else {
+            return None;
+        };
+        Some(node)
     }
 
     /// The summary, if it is a service.
     #[must_use]
     pub fn service(&self) -> Option<&ServiceView> {
-        match &self.data.view {
-            View::Service(service) => Some(service),
-            View::Pod(_) | View::Node(_) | View::Other => None,
-        }
+        let View::Service(service) = &self.data.view else {
+            return None;
+        };
+        Some(service)
     }
 
-    /// Its JSON without the resourceVersion: the form that is stored.
+    /// The kind that it defines, if it is a CustomResourceDefinition.
+    #[must_use]
+    pub fn definition(&self) -> Option<&Definition> {
+        let View::Definition(definition) = &self.data.view else {
+            return None;
+        };
+        Some(definition)
+    }
+
+    /// Its JSON without the resourceVersion, behind the name of a custom kind: the form that is stored.
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.data.body
@@ -211,9 +239,49 @@ impl Object {
 
     /// Appends its JSON, resourceVersion included.
     pub fn write_json(&self, out: &mut Vec<u8>) {
+        self.write_from(self.data.json, out);
+    }
+
+    /// Appends its JSON as it is in another version of its kind that has the same fields.
+    pub fn write_json_as(&self, api_version: &str, out: &mut Vec<u8>) {
+        let Some(own) = self.stored_version() else {
+            // A field comes before the version.
+            let mut value = self.to_value();
+            if let Value::Object(fields) = &mut value {
+                fields.insert("apiVersion".into(), api_version.into());
+            }
+            out.extend_from_slice(value.to_string().as_bytes());
+            return;
+        };
+        out.extend_from_slice(VERSION);
+        out.extend_from_slice(api_version.as_bytes());
+        self.write_from(self.data.json + VERSION.len() + own.len(), out);
+    }
+
+    /// Its `apiVersion`.
+    #[must_use]
+    pub fn api_version(&self) -> String {
+        match self.stored_version() {
+            Some(version) => version.to_owned(),
+            None => text(&self.to_value()["apiVersion"]).to_owned(),
+        }
+    }
+
+    fn stored_version(&self) -> Option<&str> {
+        let rest = self
+            .data
+            .body
+            .get(self.data.json..)?
+            .strip_prefix(VERSION)?;
+        let end = rest.iter().position(|byte| *byte == b'"')?;
+        std::str::from_utf8(rest.get(..end)?).ok()
+    }
+
+    /// Appends what is behind a place of the bytes before the metadata, with the resourceVersion.
+    fn write_from(&self, start: usize, out: &mut Vec<u8>) {
         let (head, tail) = self.data.body.split_at(self.data.splice);
         out.reserve(self.data.body.len() + 48);
-        out.extend_from_slice(head);
+        out.extend_from_slice(head.get(start..).unwrap_or_default());
         if self.revision != Revision(0) {
             out.extend_from_slice(b"\"resourceVersion\":\"");
             out.extend_from_slice(self.revision.to_string().as_bytes());
@@ -259,46 +327,60 @@ impl PartialEq for Object {
 
 impl Eq for Object {}
 
-fn read_key(value: &Value) -> Result<Key, Malformed> {
-    let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
-    let (api_version, kind) = (text(&value["apiVersion"]), text(&value["kind"]));
-    let found = Kind::find(&api_version, &kind);
-    let kind = found.ok_or(Malformed::UnknownKind { api_version, kind })?;
-    let meta = &value["metadata"];
-    let name = meta["name"]
-        .as_str()
-        .filter(|name| !name.is_empty())
-        .ok_or(Malformed::NoName)?;
-    let namespace = match kind.info().scope {
-        Scope::Namespaced => meta["namespace"].as_str().unwrap_or(""),
-        Scope::Cluster => "",
-    };
-    Ok(Key::new(kind, namespace, name))
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or("")
 }
 
-/// Serialises the top level by hand, to know where `metadata` begins.
+fn find_kind(api_version: &str, kind: &str) -> Result<Kind, Malformed> {
+    Kind::find(api_version, kind).ok_or_else(|| Malformed::UnknownKind {
+        api_version: api_version.to_owned(),
+        kind: kind.to_owned(),
+    })
+}
+
+/// The name of the kind before the JSON, if there is one, and the JSON.
+fn split_name(body: &[u8]) -> (Option<&str>, &[u8]) {
+    if body.first().is_none_or(|first| *first == b'{') {
+        return (None, body);
+    }
+    let end = body.iter().position(|byte| *byte == b'\n');
+    let parts = end.and_then(|end| {
+        let name = std::str::from_utf8(body.get(..end)?).ok()?;
+        Some((Some(name), body.get(end + 1..)?))
+    });
+    parts.unwrap_or((None, body))
+}
+
+fn read_key(kind: Kind, value: &Value) -> Result<Key, Malformed> {
+    let meta = &value["metadata"];
+    let name = Some(text(&meta["name"])).filter(|name| !name.is_empty());
+    let name = name.ok_or(Malformed::NoName)?;
+    Ok(Key::new(kind, text(&meta["namespace"]), name))
+}
+
+/// Serialises the top level by hand, to know behind which brace `metadata` begins.
 fn write_sorted(
     fields: &Map<String, Value>,
     owners: Option<&str>,
-) -> Result<(Vec<u8>, usize), serde_json::Error> {
-    let mut out = Vec::with_capacity(1024);
-    let mut splice = 0;
+    out: &mut Vec<u8>,
+) -> Result<usize, serde_json::Error> {
+    let mut splice = out.len();
     for (index, (name, value)) in fields.iter().enumerate() {
         out.push(if index == 0 { b'{' } else { b',' });
-        serde_json::to_writer(&mut out, name)?;
+        serde_json::to_writer(&mut *out, name)?;
         out.push(b':');
         if name == "metadata" {
             splice = out.len() + 1;
         }
         match (name.as_str(), value, owners) {
             ("metadata", Value::Object(meta), Some(owners)) => {
-                write_metadata(meta, owners, &mut out)?;
+                write_metadata(meta, owners, out)?;
             }
-            _ => serde_json::to_writer(&mut out, value)?,
+            _ => serde_json::to_writer(&mut *out, value)?,
         }
     }
     out.push(b'}');
-    Ok((out, splice))
+    Ok(splice)
 }
 
 /// Appends metadata with `managedFields` at their place among the other fields.
@@ -338,6 +420,7 @@ fn write_metadata(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::kind::{CustomKind, Scope};
     use serde_json::json;
 
     fn config_map() -> Value {
@@ -370,8 +453,9 @@ mod tests {
         for name in ["a", "zone"] {
             let mut whole = config_map();
             whole["metadata"] = json!({ "name": "x", "labels": {}, name: "other" });
-            let apart = Object::with_owners(whole.clone(), Some(&owners.to_string())).unwrap();
-            whole["metadata"]["managedFields"] = owners.clone();
+            let owners = owners.to_string();
+            let apart = Object::new(Kind::ConfigMap, whole.clone(), Some(&owners)).unwrap();
+            whole["metadata"]["managedFields"] = serde_json::from_str(&owners).unwrap();
             assert!(
                 apart.same_content(&Object::from_value(whole).unwrap()),
                 "{name}"
@@ -408,6 +492,31 @@ mod tests {
                 .get("resourceVersion")
                 .is_none()
         );
+    }
+
+    #[test]
+    fn a_custom_resource_is_read_without_its_definition() {
+        let words = CustomKind::new("object.test", "gears", "Gear", Scope::Namespaced);
+        let kind = Kind::custom(&words).unwrap();
+        for first in ["size", "a"] {
+            let value = json!({first: 3, "apiVersion": "object.test/v1", "kind": "Gear",
+                "metadata": {"name": "g", "namespace": "d"}});
+            let gear = Object::new(kind, value.clone(), None).unwrap();
+            let again = Object::from_body(gear.body()).unwrap();
+            assert_eq!((again.key(), again.body()), (gear.key(), gear.body()));
+            assert_eq!(again.to_value(), value);
+            assert_eq!(again.api_version(), "object.test/v1");
+            let mut newer = Vec::new();
+            again
+                .with_revision(Revision(7))
+                .write_json_as("object.test/v2", &mut newer);
+            let newer: Value = serde_json::from_slice(&newer).unwrap();
+            assert_eq!(newer["apiVersion"], "object.test/v2");
+            assert_eq!(
+                (&newer[first], &newer["metadata"]["resourceVersion"]),
+                (&json!(3), &json!("7"))
+            );
+        }
     }
 
     #[test]

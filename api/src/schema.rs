@@ -2,6 +2,7 @@
 //! Kubernetes' own types are constants, made of `schema.txt` by `build.rs`; others can be made at run time.
 
 mod conform;
+mod openapi;
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -9,7 +10,9 @@ use std::sync::LazyLock;
 
 use crate::kind::{Kind, KindInfo};
 
+pub(crate) use conform::Place;
 pub use conform::WrongType;
+pub use openapi::of_openapi;
 
 /// A word of a schema.
 pub type Name = Cow<'static, str>;
@@ -22,9 +25,12 @@ pub struct Schema {
     nodes: List<Node>,
 }
 
-/// The place of a node in its schema.
+/// The place of a node in its schema; behind [`OWN`] are Kubernetes' own types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Id(pub u16);
+
+/// Where the places of Kubernetes' own types begin in other schemas.
+const OWN: u16 = 1 << 15;
 
 /// What a value may be, in JSON.
 #[derive(Clone, Debug, PartialEq)]
@@ -152,6 +158,9 @@ impl Schema {
     /// The type at a place of this schema; [`Node::Any`] if there is none.
     #[must_use]
     pub fn at(&self, id: Id) -> Type<'_> {
+        if let Some(own) = id.0.checked_sub(OWN) {
+            return KUBERNETES.at(Id(own));
+        }
         let node = self.nodes.get(usize::from(id.0)).unwrap_or(&Node::Any);
         Type { schema: self, node }
     }

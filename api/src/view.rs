@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::definition::Definition;
 use crate::duration;
 use crate::identity::PUBLIC_KEY;
 use crate::key::Uid;
@@ -90,6 +91,8 @@ pub enum View {
     Node(NodeView),
     /// Of a service.
     Service(ServiceView),
+    /// Of a CustomResourceDefinition.
+    Definition(Arc<Definition>),
     /// Nothing more.
     Other,
 }
@@ -249,7 +252,10 @@ impl Owner {
 impl View {
     /// Whether objects of a kind have a summary.
     pub(crate) const fn is_of(kind: Kind) -> bool {
-        matches!(kind, Kind::Pod | Kind::Node | Kind::Service)
+        matches!(
+            kind,
+            Kind::Pod | Kind::Node | Kind::Service | Kind::CustomResourceDefinition
+        )
     }
 
     pub(crate) fn read(kind: Kind, object: &Value) -> Self {
@@ -272,6 +278,8 @@ impl View {
                 public_keys: public_keys(field(object, "metadata", "annotations")),
             }),
             Kind::Service => Self::Service(ServiceView::read(&object["spec"])),
+            Kind::CustomResourceDefinition => Definition::read(object)
+                .map_or(Self::Other, |found| Self::Definition(Arc::new(found))),
             _ => Self::Other,
         }
     }

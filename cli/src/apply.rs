@@ -22,7 +22,7 @@ const CONFLICTS_MAX: usize = 5;
 
 /// Runs the verb.
 pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliError> {
-    let manifests = input::read(cluster, &args.files.files)?;
+    let manifests = input::read(cluster, &args.files.files).await?;
     manifests.iter().try_for_each(Manifest::named)?;
     let applied = all(cluster, &manifests, args.dry_run).await?;
     if args.wait && args.dry_run == DryRun::None {
@@ -145,9 +145,13 @@ async fn attempt_apply(
     if let Some(meta) = json::map_at(&mut patch, "metadata") {
         meta.insert("resourceVersion".into(), revision.into());
     }
-    let after: Value = client
-        .patch(key, None, &Patch::Strategic(patch), &options(dry_run))
-        .await?;
+    // Only the kinds of the table have lists that a patch changes item by item.
+    let patch = if key.kind.is_custom() {
+        Patch::Merge(patch)
+    } else {
+        Patch::Strategic(patch)
+    };
+    let after: Value = client.patch(key, None, &patch, &options(dry_run)).await?;
     let same = json::text(&after, "/metadata/resourceVersion") == revision;
     Ok(if same && dry_run == DryRun::None {
         Change::Unchanged

@@ -12,7 +12,7 @@ use crate::{print, resource};
 /// `skiff create`: objects that must not exist yet.
 pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
     let mut outcome = Ok(());
-    for manifest in input::read(cluster, &args.files.files)? {
+    for manifest in input::read(cluster, &args.files.files).await? {
         let result = create_one(cluster, &manifest, args.dry_run).await;
         told(result, "created", args.dry_run, &mut outcome)?;
     }
@@ -21,7 +21,7 @@ pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), C
 
 /// `skiff replace`: objects that must exist.
 pub(crate) async fn replace(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
-    let manifests = input::read(cluster, &args.files.files)?;
+    let manifests = input::read(cluster, &args.files.files).await?;
     manifests.iter().try_for_each(Manifest::named)?;
     let mut outcome = Ok(());
     for manifest in manifests {

@@ -75,7 +75,7 @@ fn missing(args: &DeleteArgs, error: ClientError, outcome: &mut Result<(), CliEr
 /// The objects meant.
 async fn selected(cluster: &Cluster, args: &DeleteArgs) -> Result<Vec<Key>, CliError> {
     if !args.files.is_empty() {
-        let manifests = input::read(cluster, &args.files)?;
+        let manifests = input::read(cluster, &args.files).await?;
         manifests.iter().try_for_each(input::Manifest::named)?;
         return Ok(manifests.into_iter().map(|manifest| manifest.key).collect());
     }

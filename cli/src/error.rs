@@ -4,6 +4,7 @@ use std::error::Error;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use skiff_api::jsonpath::PathError;
 use skiff_api::manifest::{ManifestError, Place};
 use skiff_client::{ClientError, ConfigError};
 
@@ -23,6 +24,9 @@ pub(crate) enum CliError {
     /// The command line asks for something that cannot be.
     #[error("{0}")]
     Usage(String),
+    /// The command line names a kind that is not known, or not yet.
+    #[error("the server doesn't have a resource type {0:?}")]
+    UnknownKind(String),
     /// No cluster is configured.
     #[error(transparent)]
     Config(#[from] ConfigError),
@@ -111,6 +115,12 @@ pub(crate) enum CliError {
     Reported,
 }
 
+impl From<PathError> for CliError {
+    fn from(error: PathError) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
 impl CliError {
     /// The exit code of the process.
     pub(crate) fn exit_code(&self) -> u8 {
@@ -120,6 +130,7 @@ impl CliError {
             Self::Timeout { code, .. } => *code,
             Self::Refused { .. } => EXIT_REFUSED,
             Self::Usage(_)
+            | Self::UnknownKind(_)
             | Self::Config(_)
             | Self::Client(_)
             | Self::At { .. }

@@ -12,11 +12,11 @@ use skiff_client::{ClientError, Request};
 use crate::args::{GetArgs, OutputFormat};
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::jsonpath::Template;
 use crate::resource::{self, Filter, Target};
 use crate::table::{Columns, Extra, Table};
 use crate::{json, print};
 use columns::CustomColumns;
+use skiff_api::jsonpath::Template;
 
 /// The form of answer that is a table.
 pub(crate) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
@@ -278,7 +278,7 @@ fn append(merged: &mut Option<Value>, mut table: Value) {
 fn formatted(value: &Value, format: &OutputFormat) -> Result<String, CliError> {
     match format {
         OutputFormat::Yaml => Ok(skiff_api::manifest::to_yaml(value)),
-        OutputFormat::JsonPath(template) => Ok(Template::parse(template)?.render(value)?),
+        OutputFormat::JsonPath(template) => Ok(Template::parse(template)?.render(value)),
         OutputFormat::Json | OutputFormat::Columns(_) | OutputFormat::Wide | OutputFormat::Name => {
             Ok(pretty_json(value))
         }

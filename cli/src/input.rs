@@ -9,8 +9,8 @@ use skiff_api::manifest::{self, Document, Place};
 use skiff_api::{Key, Kind, Scope};
 
 use crate::connect::Cluster;
-use crate::encoding;
 use crate::error::CliError;
+use crate::{discover, encoding};
 
 /// The largest manifest that is read; an object may have 3 MB, a file many of them.
 const INPUT_MAX: u64 = 64 << 20;
@@ -30,8 +30,18 @@ pub(crate) struct Manifest {
 }
 
 /// Reads all objects that can have a name from the given files, in order.
-pub(crate) fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>, CliError> {
+pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>, CliError> {
     let documents = read_documents(files)?;
+    let definitions = documents
+        .iter()
+        .filter(|document| document.known_kind() == Some(Kind::CustomResourceDefinition));
+    definitions.for_each(|document| discover::defined_by(&document.value));
+    if documents
+        .iter()
+        .any(|document| document.known_kind().is_none())
+    {
+        discover::ask(cluster).await?;
+    }
     documents
         .into_iter()
         .map(|document| resolve(cluster, document))
@@ -108,7 +118,7 @@ fn resolve(cluster: &Cluster, document: Document) -> Result<Manifest, CliError> 
     };
     let kind = document.known_kind().ok_or_else(|| {
         wrong(format!(
-            "no matches for kind {:?} in version {:?}; skiff does not serve it",
+            "no matches for kind {:?} in version {:?}; the server does not serve it",
             document.kind, document.api_version
         ))
     })?;

@@ -13,6 +13,7 @@ mod create;
 mod delete;
 mod describe;
 mod dev;
+mod discover;
 mod dns;
 mod drain;
 mod edit;
@@ -24,7 +25,6 @@ mod gateway;
 mod get;
 mod image;
 mod input;
-mod jsonpath;
 mod logs;
 mod merge;
 mod node;
@@ -49,6 +49,7 @@ use clap::{CommandFactory, Parser};
 use skiff_api::json;
 
 use args::{Ask, Cli, Command, Connection};
+use connect::Cluster;
 use error::CliError;
 
 fn main() -> ExitCode {
@@ -99,27 +100,37 @@ async fn run(cli: Cli) -> Result<(), CliError> {
 /// The verbs that ask a server.
 async fn ask(connection: &Connection, verb: Ask) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
+    match answer(&cluster, &verb).await {
+        // Nothing was done yet: kinds are the first thing that each verb looks at.
+        Err(CliError::UnknownKind(_)) if discover::ask(&cluster).await? => {
+            answer(&cluster, &verb).await
+        }
+        done => done,
+    }
+}
+
+async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
     match verb {
-        Ask::Apply(args) => apply::run(&cluster, &args).await,
-        Ask::Create(args) => create::create(&cluster, &args).await,
-        Ask::Replace(args) => create::replace(&cluster, &args).await,
-        Ask::Get(args) => get::run(&cluster, &args).await,
-        Ask::Describe(args) => describe::run(&cluster, &args).await,
-        Ask::Logs(args) => logs::run(&cluster, &args).await,
-        Ask::Scale(args) => scale::run(&cluster, &args).await,
-        Ask::Expose(args) => expose::run(&cluster, &args).await,
-        Ask::Set(args) => set_image::run(&cluster, &args).await,
-        Ask::Rollout(args) => rollout::run(&cluster, &args).await,
-        Ask::Delete(args) => delete::run(&cluster, &args).await,
-        Ask::Cordon(args) => drain::cordon(&cluster, &args, drain::Mark::Cordon).await,
-        Ask::Uncordon(args) => drain::cordon(&cluster, &args, drain::Mark::Uncordon).await,
-        Ask::Drain(args) => drain::drain(&cluster, &args).await,
-        Ask::Events(args) => events::run(&cluster, &args).await,
-        Ask::Wait(args) => wait::run(&cluster, &args).await,
-        Ask::Label(args) => annotate::run(&cluster, &args, annotate::Field::Labels).await,
-        Ask::Annotate(args) => annotate::run(&cluster, &args, annotate::Field::Annotations).await,
-        Ask::Edit(args) => edit::run(&cluster, &args).await,
-        Ask::Patch(args) => patch::run(&cluster, &args).await,
+        Ask::Apply(args) => apply::run(cluster, args).await,
+        Ask::Create(args) => create::create(cluster, args).await,
+        Ask::Replace(args) => create::replace(cluster, args).await,
+        Ask::Get(args) => get::run(cluster, args).await,
+        Ask::Describe(args) => describe::run(cluster, args).await,
+        Ask::Logs(args) => logs::run(cluster, args).await,
+        Ask::Scale(args) => scale::run(cluster, args).await,
+        Ask::Expose(args) => expose::run(cluster, args).await,
+        Ask::Set(args) => set_image::run(cluster, args).await,
+        Ask::Rollout(args) => rollout::run(cluster, args).await,
+        Ask::Delete(args) => delete::run(cluster, args).await,
+        Ask::Cordon(args) => drain::cordon(cluster, args, drain::Mark::Cordon).await,
+        Ask::Uncordon(args) => drain::cordon(cluster, args, drain::Mark::Uncordon).await,
+        Ask::Drain(args) => drain::drain(cluster, args).await,
+        Ask::Events(args) => events::run(cluster, args).await,
+        Ask::Wait(args) => wait::run(cluster, args).await,
+        Ask::Label(args) => annotate::run(cluster, args, annotate::Field::Labels).await,
+        Ask::Annotate(args) => annotate::run(cluster, args, annotate::Field::Annotations).await,
+        Ask::Edit(args) => edit::run(cluster, args).await,
+        Ask::Patch(args) => patch::run(cluster, args).await,
     }
 }
 

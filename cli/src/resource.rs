@@ -90,11 +90,7 @@ pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Target>, CliError> {
 
 /// The kind that a word stands for.
 pub(crate) fn kind(word: &str) -> Result<Kind, CliError> {
-    Kind::by_alias(word).ok_or_else(|| {
-        CliError::Usage(format!(
-            "the server doesn't have a resource type \"{word}\""
-        ))
-    })
+    Kind::by_alias(word).ok_or_else(|| CliError::UnknownKind(word.to_owned()))
 }
 
 /// Reads `TYPE/NAME`.

@@ -8,9 +8,9 @@ use crate::args::WaitArgs;
 use crate::connect::Cluster;
 use crate::delete::LOOK_INTERVAL;
 use crate::error::CliError;
-use crate::jsonpath::{self, Path};
 use crate::resource::{self, Filter};
 use crate::{json, print};
+use skiff_api::jsonpath::{self, Path};
 
 /// What is waited for.
 #[derive(Clone, Debug, PartialEq)]

@@ -52,7 +52,8 @@ use axum::response::Response;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use hyper::body::Body as _;
-use skiff_api::Reason;
+use skiff_api::{Kind, Reason, Resource};
+use skiff_engine::State;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -115,7 +116,11 @@ impl Api {
         let (mut parts, body) = request.into_parts();
         let socket = Handshake::take(&mut parts)?;
         let who = Who::of(&parts, request::now())?;
-        let Some(route) = Route::parse(parts.uri.path()) else {
+        let find = |group: &str, version: &str, plural: &str| {
+            let own = Kind::by_path(group, version, plural).map(Resource::from);
+            own.or_else(|| self.store.state().resource(group, version, plural))
+        };
+        let Some(route) = Route::parse(parts.uri.path(), &find) else {
             // Whoever is nobody does not learn which paths there are.
             return Err(who
                 .identity
@@ -178,7 +183,9 @@ impl Api {
             (Route::Review(asked), Some(who)) => {
                 access::review(self, who, *asked, &parts.headers, body).await
             }
-            (route, _) => describe(route, &parts.headers).ok_or_else(not_found),
+            (route, _) => {
+                describe(route, &parts.headers, &self.store.state()).ok_or_else(not_found)
+            }
         }
     }
 
@@ -250,15 +257,15 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
 }
 
 /// Answers questions about the API itself.
-fn describe(route: &Route, headers: &http::HeaderMap) -> Option<Response> {
+fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
     match route {
-        Route::CoreVersions => Some(discovery::core_versions(headers)),
-        Route::Groups => Some(discovery::groups(headers)),
-        Route::Group(name) => discovery::group(name),
-        Route::Resources(version) => discovery::resources(version),
+        Route::CoreVersions => Some(discovery::core_versions(headers, state)),
+        Route::Groups => Some(discovery::groups(headers, state)),
+        Route::Group(name) => discovery::group(name, state),
+        Route::Resources(version) => discovery::resources(version, state),
         Route::OpenApiV2 => Some(openapi::legacy(headers)),
-        Route::OpenApiV3 => Some(openapi::root()),
-        Route::OpenApiV3Of(version) => openapi::document(version),
+        Route::OpenApiV3 => Some(openapi::root(state)),
+        Route::OpenApiV3Of(version) => openapi::document(version, state),
         Route::Version | Route::Health | Route::Review(_) | Route::Objects(_) => None,
     }
 }

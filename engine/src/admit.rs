@@ -20,9 +20,9 @@ mod security;
 mod tests;
 
 use serde_json::{Map, Value};
-use skiff_api::{Kind, Millis, Object, Reason, Scope, Status, Subresource, Uid};
+use skiff_api::{Kind, Millis, Object, Reason, Resource, Scope, Status, Subresource, Uid};
 
-use crate::kinds::rules;
+use crate::kinds::{custom, rules};
 use crate::ownership::{self, Scope as Written, Writer};
 use crate::{Stamper, State, ingress_class, service_account};
 
@@ -74,19 +74,26 @@ pub struct Request<'a> {
     pub user: &'a str,
     /// Who owns what is written.
     pub writer: Writer<'a>,
+    /// The version of a custom kind in which the request writes; `None` for the kinds of the table.
+    pub custom: Option<&'a Resource>,
 }
 
 impl Request<'_> {
+    /// The version of a kind in which the request writes.
+    fn version_of(&self, kind: Kind) -> Resource {
+        self.custom.cloned().unwrap_or_else(|| kind.into())
+    }
+
     /// Takes `managedFields` out of a value, and says what they have to be, as JSON.
     fn record(
         &self,
-        kind: Kind,
+        of: &Resource,
         part: Option<Subresource>,
         old: Option<&Value>,
         new: &mut Value,
     ) -> Option<String> {
         let at = self.stamp.at;
-        ownership::record(self.writer, &Written { kind, part, at }, old, new)
+        ownership::record(self.writer, &Written { of, part, at }, old, new)
     }
 }
 
@@ -102,17 +109,17 @@ pub fn create(
     mut value: Value,
     request: &Request<'_>,
 ) -> Result<Object, Status> {
-    check_identity(kind, namespace, &value)?;
+    let of = request.version_of(kind);
+    check_identity(&of, namespace, &value)?;
     let meta = entry(&mut value, "metadata");
     metadata::stamp_new(kind, namespace, meta, &request.stamp);
     let name = text(&value, "metadata", "name").to_owned();
     if kind.info().scope == Scope::Namespaced {
         check_namespace(kind, namespace, &name, request.state)?;
     }
-    set_type(kind, &mut value);
+    complete(&of, &mut value);
     let rules = rules(kind);
-    (rules.default)(&mut value);
-    let owners = request.record(kind, None, None, &mut value);
+    let owners = request.record(&of, None, None, &mut value);
     if let Some(status) = (rules.first_status)(&value) {
         map(&mut value).insert("status".into(), status);
     }
@@ -129,10 +136,11 @@ pub fn create(
     let at = At::root(&value);
     metadata::validate(kind, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
+    custom::validate(&of, &at, &mut errors);
     (rules.validate_among)(request.state, None, &at, &mut errors);
     security::validate_labels(kind, None, &at, &mut errors);
     errors.into_result(kind, &name)?;
-    let object = finish_within(OBJECT_MAX, None, value, owners)?;
+    let object = finish_within(OBJECT_MAX, kind, None, value, owners)?;
     security::admit_pod(request.state, None, &object)?;
     Ok(object)
 }
@@ -146,30 +154,31 @@ pub fn create(
 /// a pod that its namespace does not take.
 pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let kind = old.kind();
-    check_same(old, &value)?;
+    let of = request.version_of(kind);
+    check_same(&of, old, &value)?;
     let before = as_kept(old);
     if let Some(owned) = before.get("metadata").and_then(Value::as_object) {
         metadata::restore_owned(owned, entry(&mut value, "metadata"));
     }
-    set_type(kind, &mut value);
     let rules = rules(kind);
-    if kind.info().has(Subresource::Status) {
+    if of.has(Subresource::Status) {
         keep(&before, &mut value, "status");
     }
     (rules.keep)(&before, &mut value);
-    (rules.default)(&mut value);
-    let owners = request.record(kind, None, Some(&before), &mut value);
+    complete(&of, &mut value);
+    let owners = request.record(&of, None, Some(&before), &mut value);
     let mut errors = Errors::default();
     let at = At::root(&value);
     metadata::validate_update(old, &at, &mut errors);
     metadata::validate(kind, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
+    custom::validate(&of, &at, &mut errors);
     (rules.validate_update)(&At::root(&before), &at, &mut errors);
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     security::validate_labels(kind, Some(&before), &at, &mut errors);
     errors.into_result(kind, &old.key().name)?;
-    metadata::count_generation(old, &before, &mut value);
-    let object = finish_within(OBJECT_MAX, Some(old), value, owners)?;
+    metadata::count_generation(&of, old, &before, &mut value);
+    let object = finish_within(OBJECT_MAX, kind, Some(old), value, owners)?;
     security::admit_pod(request.state, Some(old), &object)?;
     Ok(object)
 }
@@ -185,31 +194,36 @@ pub fn update_status(
     mut value: Value,
     request: &Request<'_>,
 ) -> Result<Object, Status> {
-    check_same(old, &value)?;
-    let rules = rules(old.kind());
+    let kind = old.kind();
+    let of = request.version_of(kind);
+    check_same(&of, old, &value)?;
+    let rules = rules(kind);
     let before = old.to_value();
     let mut new = before.clone();
     let status = value.get_mut("status").map(Value::take);
     replace_status(rules.lasting_status, &mut new, status);
-    if let Some(brought) = value.get_mut("metadata").and_then(Value::as_object_mut) {
+    let brought = value.get_mut("metadata").and_then(Value::as_object_mut);
+    // The status of a custom resource comes alone.
+    if let Some(brought) = brought.filter(|_| !kind.is_custom()) {
         let meta = entry(&mut new, "metadata");
-        metadata::restore_beside_status(old.kind(), meta, brought);
+        metadata::restore_beside_status(kind, meta, brought);
         *meta = std::mem::take(brought);
     }
     let part = Some(Subresource::Status);
     let brings_metadata = new.get("metadata") != before.get("metadata");
-    let owners = request.record(old.kind(), part, Some(&before), &mut new);
+    let owners = request.record(&of, part, Some(&before), &mut new);
     let mut errors = Errors::default();
     let at = At::root(&new);
     if brings_metadata {
         metadata::validate_update(old, &at, &mut errors);
-        metadata::validate(old.kind(), &at, &mut errors);
-        security::validate_labels(old.kind(), Some(&before), &at, &mut errors);
+        metadata::validate(kind, &at, &mut errors);
+        security::validate_labels(kind, Some(&before), &at, &mut errors);
     }
     (rules.validate_status)(&at, &mut errors);
+    custom::validate(&of, &at, &mut errors);
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
-    errors.into_result(old.kind(), &old.key().name)?;
-    finish_within(WITH_STATUS_MAX, Some(old), new, owners)
+    errors.into_result(kind, &old.key().name)?;
+    finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
 }
 
 /// An object in the form in which objects are kept since they are kept as Go prints them: what differs from that
@@ -241,24 +255,25 @@ fn replace_status(lasting: &[&str], object: &mut Value, status: Option<Value>) {
     }
 }
 
-fn finish(value: Value) -> Result<Object, Status> {
-    finish_with(value, None)
+fn finish(kind: Kind, value: Value) -> Result<Object, Status> {
+    finish_with(kind, value, None)
 }
 
 /// Makes the object of a value and its `managedFields`.
-fn finish_with(value: Value, owners: Option<String>) -> Result<Object, Status> {
-    let made = Object::with_owners(value, owners.as_deref());
+fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Object, Status> {
+    let made = Object::new(kind, value, owners.as_deref());
     made.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))
 }
 
 /// Makes the object, and refuses one that has grown beyond so many bytes.
 fn finish_within(
     most: usize,
+    kind: Kind,
     old: Option<&Object>,
     value: Value,
     owners: Option<String>,
 ) -> Result<Object, Status> {
-    let object = finish_with(value, owners)?;
+    let object = finish_with(kind, value, owners)?;
     let bytes = object.body().len();
     if bytes <= most || old.is_some_and(|old| bytes <= old.body().len()) {
         return Ok(object);
@@ -267,10 +282,15 @@ fn finish_within(
     Err(Status::failure(Reason::RequestEntityTooLarge, message))
 }
 
-fn set_type(kind: Kind, value: &mut Value) {
+/// Sets the type in which an object is stored, and fills in what the user left out.
+fn complete(of: &Resource, value: &mut Value) {
     let fields = map(value);
-    fields.insert("apiVersion".into(), kind.info().api_version().into());
-    fields.insert("kind".into(), kind.info().name.into());
+    fields.insert("apiVersion".into(), of.stored_api_version().into());
+    fields.insert("kind".into(), of.kind().info().name.into());
+    (rules(of.kind()).default)(value);
+    if let Some(custom) = of.custom() {
+        custom.structure.complete(value);
+    }
 }
 
 /// The map in a value, which becomes one if it is none.

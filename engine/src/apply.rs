@@ -1,9 +1,10 @@
 //! State × Command → outcomes and changes: the only mutation there is (step 7 of the walk).
 //! The same on every server: no clock, no chance, no failure but a refused write.
 
-use skiff_api::{Key, Object, Revision};
+use skiff_api::{Key, Kind, Object, Revision};
 
 use crate::command::{Command, Expect, Write};
+use crate::defined::definition_key;
 use crate::state::State;
 
 /// What became of one write.
@@ -90,7 +91,7 @@ impl State {
         let found = self.get(write.key()).map(Object::revision);
         match write {
             Write::Put { expect, object } => {
-                if !expect.holds(found) {
+                if !expect.holds(found) || !self.is_defined(object.kind()) {
                     return (Outcome::Conflict { found }, None);
                 }
                 if let Some(same) = self
@@ -110,7 +111,7 @@ impl State {
                 (Outcome::Done(now), Some(change))
             }
             Write::Delete { expect, key } => match found {
-                Some(_) if expect.holds(found) => {
+                Some(_) if expect.holds(found) && !self.is_needed(key) => {
                     let revision = self.advance();
                     let was = self.remove(key);
                     let change = Change {
@@ -126,6 +127,19 @@ impl State {
                 Some(_) | None => (Outcome::Conflict { found }, None),
             },
         }
+    }
+}
+
+/// Custom resources are there only as long as their definition is.
+impl State {
+    fn is_defined(&self, kind: Kind) -> bool {
+        !kind.is_custom() || self.get(&definition_key(kind)).is_some()
+    }
+
+    /// Whether an object defines others that are still there.
+    fn is_needed(&self, key: &Key) -> bool {
+        let defined = self.get(key).and_then(Object::definition);
+        defined.is_some_and(|defined| self.list(defined.kind, None).next().is_some())
     }
 }
 

@@ -7,7 +7,7 @@ use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 /// them. Servers of different versions share a log, so a leader writes nothing that one of the others
 /// does not understand; see [`Write::format`]. Formats 3 and 4 have no new kinds: since 3 servers write
 /// down whose key a node's name belongs to, since 4 they follow a change of the cluster's CA.
-pub const FORMAT: u16 = 5;
+pub const FORMAT: u16 = 6;
 
 /// What the log replicates.
 ///
@@ -139,7 +139,7 @@ impl Command {
                 Write::Delete { expect, key } => {
                     out.push(DELETE);
                     put_expect(out, *expect);
-                    put_bytes(out, key.kind.info().name.as_bytes());
+                    put_bytes(out, key.kind.stored_name().as_bytes());
                     put_bytes(out, key.namespace.as_bytes());
                     put_bytes(out, key.name.as_bytes());
                 }
@@ -275,8 +275,8 @@ impl<'a> Reader<'a> {
             }
             DELETE => {
                 let name = self.text()?;
-                let kind =
-                    Kind::by_name(name).ok_or_else(|| CorruptCommand::Kind(name.to_owned()))?;
+                let kind = Kind::by_stored_name(name);
+                let kind = kind.ok_or_else(|| CorruptCommand::Kind(name.to_owned()))?;
                 let namespace = self.text()?;
                 let name = self.text()?;
                 Ok(Write::Delete {
@@ -294,8 +294,13 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use serde_json::json;
+    use skiff_api::{CustomKind, Scope};
 
     fn command() -> Command {
+        let words = CustomKind::new("command.test", "cogs", "Cog", Scope::Namespaced);
+        let cog = Kind::custom(&words).unwrap();
+        let custom =
+            json!({"apiVersion": "command.test/v1", "kind": "Cog", "metadata": {"name": "c"}});
         let object = Object::from_value(json!({"apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": "a", "namespace": "shop"}, "data": {"k": "v"}}))
         .unwrap();
@@ -308,6 +313,11 @@ mod tests {
                 Write::Delete {
                     expect: Expect::At(Revision(4)),
                     key: Key::cluster(Kind::Node, "n1"),
+                },
+                Write::create(Object::new(cog, custom, None).unwrap()),
+                Write::Delete {
+                    expect: Expect::At(Revision(5)),
+                    key: Key::new(cog, "shop", "c"),
                 },
             ],
         }
@@ -343,7 +353,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_prefix_of_a_command_is_a_command(cut in 0usize..200) {
+        fn no_prefix_of_a_command_is_a_command(cut in 0usize..400) {
             let whole = bytes(&command());
             prop_assume!(cut < whole.len());
             prop_assert!(Command::decode(&whole[..cut]).is_err());

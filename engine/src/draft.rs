@@ -14,6 +14,7 @@ use crate::stamp::Stamper;
 /// A changed copy of an object, or a new one.
 #[derive(Clone, Debug)]
 pub struct Draft {
+    kind: Kind,
     old: Option<Object>,
     /// `spec` as it was: a change of it is a new generation.
     spec: Option<Value>,
@@ -27,6 +28,7 @@ impl Draft {
     pub fn of(object: &Object) -> Self {
         let value = object.to_value();
         Self {
+            kind: object.kind(),
             old: Some(object.clone()),
             spec: Some(value["spec"].clone()),
             value,
@@ -50,6 +52,7 @@ impl Draft {
             value["metadata"]["namespace"] = namespace.into();
         }
         Self {
+            kind,
             old: None,
             spec: None,
             value,
@@ -142,20 +145,20 @@ impl Draft {
     /// The object as drafted.
     ///
     /// # Panics
-    /// If the draft's `apiVersion`, `kind` or name was destroyed, which no plan does.
+    /// If the draft's name was destroyed, which no plan does.
     #[must_use]
     pub fn object(self) -> Object {
-        whole(self.value)
+        whole(self.kind, self.value)
     }
 }
 
-/// An object of a value that was one, and in which neither kind nor name was touched.
+/// An object of a value that was one, and in which the name was not touched.
 #[expect(
     clippy::expect_used,
     reason = "plans change what is inside of objects, never what they are"
 )]
-pub(crate) fn whole(value: Value) -> Object {
-    Object::from_value(value).expect("a changed object keeps its kind and name")
+pub(crate) fn whole(kind: Kind, value: Value) -> Object {
+    Object::new(kind, value, None).expect("a changed object keeps its name")
 }
 
 /// The map under a field, made if it is missing.

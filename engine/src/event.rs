@@ -72,7 +72,7 @@ pub fn record(state: &State, note: &Note<'_>, stamper: &mut Stamper) -> Write {
     }
     let about = note.about.key();
     let mut involved = json!({
-        "apiVersion": about.kind.info().api_version(),
+        "apiVersion": note.about.api_version(),
         "kind": about.kind.info().name,
         "name": about.name.as_ref(),
         "uid": note.about.meta().uid.as_str(),

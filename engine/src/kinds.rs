@@ -6,7 +6,9 @@ mod age;
 mod balancer;
 mod column;
 mod config_map;
+pub(crate) mod custom;
 mod data;
+mod definition;
 mod deployment;
 mod endpoint_slice;
 mod endpoints;
@@ -31,19 +33,20 @@ mod workload;
 mod tests;
 
 use serde_json::Value;
-use skiff_api::{Kind, Object};
+use skiff_api::{Kind, Millis, Object, Resource};
 
 use crate::State;
 use crate::admit::field::{At, Errors};
 use crate::admit::names::{self, Problems};
 
-pub use column::Column;
+pub use column::Heading;
 pub use pod::complete as complete_pod;
 pub use warnings::warnings;
 
+pub(crate) use definition::CLEANUP;
 pub(crate) use pod::validate_resize;
 
-use column::{AGE, NAME};
+use column::{AGE, Column, NAME};
 use warnings::Warnings;
 
 /// How a kind differs from [`PLAIN`].
@@ -120,18 +123,43 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::IngressClass => &ingress_class::RULES,
         Kind::NetworkPolicy => &network_policy::RULES,
         Kind::PriorityClass => &priority_class::RULES,
+        Kind::CustomResourceDefinition => &definition::RULES,
+        kind if kind.is_custom() => &custom::RULES,
         _ => &PLAIN,
     }
 }
 
-/// What `kubectl get` prints of a kind.
+/// The headings of what `kubectl get` prints of a kind.
 #[must_use]
-pub fn columns(kind: Kind) -> &'static [Column] {
-    rules(kind).columns
+pub fn headings(of: &Resource) -> Vec<Heading<'_>> {
+    match of.custom() {
+        Some(custom) => custom::headings(custom.version),
+        None => rules(of.kind())
+            .columns
+            .iter()
+            .map(Column::heading)
+            .collect(),
+    }
+}
+
+/// What an object has in these columns at a time.
+#[must_use]
+pub fn cells(of: &Resource, object: &Value, now: Millis) -> Vec<Value> {
+    match of.custom() {
+        Some(custom) => custom::cells(custom.version, object, now),
+        None => {
+            let columns = rules(of.kind()).columns.iter();
+            columns.map(|column| (column.cell)(object, now)).collect()
+        }
+    }
 }
 
 /// The fields that a selector may name, beside name and namespace.
 #[must_use]
-pub fn selectable(kind: Kind) -> &'static [&'static str] {
-    rules(kind).selectable
+pub fn selectable(of: &Resource) -> Vec<&str> {
+    let own = rules(of.kind()).selectable.iter().copied();
+    let custom = of.custom().into_iter();
+    let custom = custom.flat_map(|custom| &custom.version.selectable_fields);
+    let custom = custom.map(|field| field.json_path.trim_start_matches('.'));
+    own.chain(custom).collect()
 }

@@ -9,6 +9,7 @@ pub mod admit;
 mod apply;
 pub mod canary;
 mod command;
+mod defined;
 mod draft;
 pub mod event;
 mod history;

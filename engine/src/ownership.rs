@@ -16,7 +16,7 @@ mod tests;
 
 use serde_json::Value;
 use skiff_api::schema::Type;
-use skiff_api::{Kind, Millis, Subresource};
+use skiff_api::{Millis, Resource, Subresource};
 
 pub use apply::{Apply, apply};
 
@@ -37,9 +37,9 @@ pub enum Writer<'a> {
 
 /// What is written to.
 #[derive(Clone, Copy, Debug)]
-pub struct Scope {
-    /// The object's kind.
-    pub kind: Kind,
+pub struct Scope<'a> {
+    /// The object's kind, in the version of the request.
+    pub of: &'a Resource,
     /// The part of the object that the request names.
     pub part: Option<Subresource>,
     /// The time of the request.
@@ -61,13 +61,14 @@ const UNOWNED: [&str; 9] = [
 
 const MANAGED: &str = "managedFields";
 
-impl Scope {
-    fn schema(&self) -> Type<'static> {
-        self.kind.schema()
+impl Scope<'_> {
+    fn schema(&self) -> Type<'_> {
+        self.of.schema()
     }
 
+    /// The version under which fields are recorded: the same one, whichever a request uses.
     fn version(&self) -> String {
-        self.kind.info().api_version()
+        self.of.stored_api_version()
     }
 
     fn manager(&self, name: &str, operation: Operation) -> Manager {
@@ -83,7 +84,7 @@ impl Scope {
     /// change.
     fn owned(&self, mut fields: Fields) -> Fields {
         fields.is_member = false;
-        let has_status = self.kind.info().has(Subresource::Status);
+        let has_status = self.of.has(Subresource::Status);
         let other = match self.part {
             Some(Subresource::Status) => "spec",
             _ if has_status => "status",
@@ -113,7 +114,7 @@ impl Scope {
 /// their owners. They leave the value, and come back as the JSON that is written: nobody else looks at them.
 pub(crate) fn record(
     writer: Writer<'_>,
-    scope: &Scope,
+    scope: &Scope<'_>,
     old: Option<&Value>,
     new: &mut Value,
 ) -> Option<String> {
@@ -147,7 +148,7 @@ fn take_managed(object: &mut Value) -> Option<Value> {
 /// The `managedFields` after a write that is no apply.
 fn updated(
     name: &str,
-    scope: &Scope,
+    scope: &Scope<'_>,
     (old, new): (Option<&Value>, &Value),
     brought: Option<Value>,
 ) -> Option<String> {
@@ -190,7 +191,7 @@ fn release(owners: &mut [Entry], changes: &Changes) {
 }
 
 /// Whether the same managers own the same fields, whenever that began.
-fn same_owners(one: Option<&Value>, other: Option<&Value>, scope: &Scope) -> bool {
+fn same_owners(one: Option<&Value>, other: Option<&Value>, scope: &Scope<'_>) -> bool {
     let read = |entries: Option<&Value>| {
         let mut owners = entries::read(entries?, &scope.version()).ok()?;
         owners.iter_mut().for_each(|owner| owner.time.clear());

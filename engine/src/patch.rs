@@ -10,7 +10,8 @@ mod strategic;
 mod tests;
 
 use serde_json::Value;
-use skiff_api::{Kind, Reason, Status};
+use skiff_api::schema::Type;
+use skiff_api::{Reason, Status};
 
 /// How deep a value may nest, before and after a patch: what the JSON parser accepts as well.
 pub const DEPTH_MAX: usize = 128;
@@ -40,21 +41,21 @@ pub enum PatchError {
     TooLarge(String),
 }
 
-/// Applies a patch to an object of a kind.
+/// Applies a patch to an object of a type.
 ///
 /// # Errors
 /// The patch is malformed, does not apply, or asks for too much; the object is then unchanged
 /// for the caller, who still holds it.
 pub fn apply(
     dialect: Dialect,
-    kind: Kind,
+    of: Type<'_>,
     object: Value,
     patch: Value,
 ) -> Result<Value, PatchError> {
     match dialect {
         Dialect::Json => json::apply(object, patch),
         Dialect::Merge => merge::apply(object, patch),
-        Dialect::Strategic => strategic::apply(object, patch, kind.schema()),
+        Dialect::Strategic => strategic::apply(object, patch, of),
     }
 }
 

@@ -13,6 +13,7 @@ mod canary;
 mod certificates;
 mod claim;
 pub(crate) mod condition;
+mod definition;
 pub(crate) mod deletion;
 mod deployment;
 mod endpoint_mirror;
@@ -29,7 +30,7 @@ mod replica_set;
 #[cfg(test)]
 pub(crate) mod world;
 
-use skiff_api::{Key, Kind, Millis, Object, Owner};
+use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
@@ -98,12 +99,13 @@ pub struct Controller {
 
 /// Every controller that needs nothing but the state.
 #[must_use]
-pub fn controllers() -> [Controller; 10] {
+pub fn controllers() -> [Controller; 11] {
     [
         deployment::CONTROLLER,
         replica_set::CONTROLLER,
         garbage::CONTROLLER,
         namespace::CONTROLLER,
+        definition::CONTROLLER,
         pod_gc::CONTROLLER,
         events::CONTROLLER,
         node_cidr::CONTROLLER,
@@ -119,16 +121,11 @@ fn all(state: &State, kind: Kind) -> Vec<Key> {
     objects.map(|object| object.key().clone()).collect()
 }
 
-/// The key of an owner of `object`, `None` if it is of a kind that is not served.
-fn owner_key(object: &Object, owner: &Owner) -> Option<Key> {
-    let kind = owner.served_kind()?;
-    Some(Key::new(kind, &object.key().namespace, &owner.name))
-}
-
-/// The key of the controller of an object, if it is of this kind.
+/// The key of the controller of an object, if it is of this kind of the table.
 fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
-    let key = owner_key(object, object.meta().controller()?)?;
-    (key.kind == kind).then_some(key)
+    let owner = object.meta().controller()?;
+    let is_it = owner.served_kind() == Some(kind);
+    is_it.then(|| Key::new(kind, &object.key().namespace, &owner.name))
 }
 
 /// The keys of the controllers of an object of this kind, before and after a change.

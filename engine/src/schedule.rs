@@ -193,7 +193,7 @@ fn bind(pod: &Object, mut value: Value, node: &str, stamper: &Stamper) -> Write 
         message: "",
     };
     condition::set(&mut value["status"], &scheduled, stamper.at());
-    Write::replace(pod, whole(value))
+    Write::replace(pod, whole(pod.kind(), value))
 }
 
 fn tell_bound(state: &State, pod: &Object, node: &str, stamper: &mut Stamper) -> Write {
@@ -247,7 +247,7 @@ fn refuse(
         source: NAME,
     };
     vec![
-        Write::replace(pod, whole(value)),
+        Write::replace(pod, whole(pod.kind(), value)),
         event::record(state, &note, stamper),
     ]
 }

@@ -1,5 +1,5 @@
 """Prints the types of Kubernetes as `api/schema.txt` has them. Called by `cargo xtask schema` with a folder
-that holds `api` and `apimachinery`, the Go modules in which they are defined."""
+that holds `api`, `apimachinery` and `apiextensions-apiserver`, the Go modules in which they are defined."""
 
 import re
 import sys
@@ -7,7 +7,7 @@ from pathlib import Path
 
 # Whose fields are wanted; the types that they use come along.
 ROOTS = """
-apps.v1.Deployment apps.v1.ReplicaSet authorization.v1.SelfSubjectAccessReview
+apiextensions.v1.CustomResourceDefinition apps.v1.Deployment apps.v1.ReplicaSet authorization.v1.SelfSubjectAccessReview
 authorization.v1.SelfSubjectRulesReview autoscaling.v1.Scale coordination.v1.Lease core.v1.Binding
 core.v1.ConfigMap core.v1.Endpoints core.v1.Event core.v1.Namespace core.v1.Node core.v1.Pod core.v1.Secret
 core.v1.Service core.v1.ServiceAccount discovery.v1.EndpointSlice meta.v1.DeleteOptions networking.v1.Ingress
@@ -36,6 +36,9 @@ SPECIAL = {
     "meta.v1.FieldsV1": "any",
     "runtime.RawExtension": "any",
     "runtime.Object": "any",
+    # What an object may be is checked as a whole.
+    "apiextensions.v1.JSONSchemaProps": "any",
+    "apiextensions.v1.CustomResourceSubresourceStatus": "any",
 }
 STRUCT = re.compile(r"^type (\w+) struct \{\n(.*?)^\}", re.M | re.S)
 NAMED = re.compile(r"^type (\w+) =? ?([\[\]\w.]+)$", re.M)
@@ -66,7 +69,8 @@ class Package:
 class Types:
     def __init__(self, root):
         self.packages = {}
-        for path in [*root.glob("api/*/v*"), root / "apimachinery/pkg/apis/meta/v1"]:
+        own = ["apimachinery/pkg/apis/meta/v1", "apiextensions-apiserver/pkg/apis/apiextensions/v1"]
+        for path in [*root.glob("api/*/v*"), *(root / path for path in own)]:
             name = f"{path.parent.name}.{path.name}"
             self.packages[name] = Package(name, path)
 

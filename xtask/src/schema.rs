@@ -7,7 +7,7 @@ use crate::shell::{self, Done, Failure, command};
 const VERSION: &str = "1.37";
 
 /// The modules.
-const MODULES: [&str; 2] = ["api", "apimachinery"];
+const MODULES: [&str; 3] = ["api", "apimachinery", "apiextensions-apiserver"];
 
 /// Writes the table anew, for the version in `args` if there is one.
 ///

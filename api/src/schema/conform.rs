@@ -95,7 +95,7 @@ impl Type<'_> {
 
 /// The way from an object to one of its parts. Printed as Kubernetes does: `spec.containers[0].image`.
 #[derive(Clone, Copy)]
-enum Place<'p> {
+pub(crate) enum Place<'p> {
     Root,
     Field(&'p Place<'p>, &'p str),
     Item(&'p Place<'p>, usize),

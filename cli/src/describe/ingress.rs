@@ -9,7 +9,7 @@ use super::sheet::Sheet;
 use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::json;
-use crate::jsonpath::shown;
+use skiff_api::jsonpath::shown;
 
 /// What an ingress's backends lead to.
 pub(super) struct Behind {

@@ -8,7 +8,7 @@ use super::sheet::Sheet;
 use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::json;
-use crate::jsonpath::shown;
+use skiff_api::jsonpath::shown;
 
 /// The label that names a slice's service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";

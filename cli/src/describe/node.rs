@@ -7,8 +7,8 @@ use skiff_client::ListOptions;
 use super::sheet::Sheet;
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::jsonpath::shown;
 use crate::{age, json};
+use skiff_api::jsonpath::shown;
 
 /// The pods on a node that have not ended.
 pub(super) async fn pods(cluster: &Cluster, node: &Value) -> Result<Vec<Value>, CliError> {

@@ -22,7 +22,7 @@ pub(super) fn describe(object: &Value, sheet: &mut Sheet) {
             let text = if is_empty {
                 String::new()
             } else {
-                crate::jsonpath::shown(value)
+                skiff_api::jsonpath::shown(value)
             };
             sheet.field(0, &title(name), &text);
         }

@@ -5,7 +5,7 @@ use skiff_api::LabelSelector;
 
 use super::sheet::Sheet;
 use crate::json;
-use crate::jsonpath::shown;
+use skiff_api::jsonpath::shown;
 
 /// One direction of a policy.
 struct Direction {

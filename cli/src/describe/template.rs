@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::sheet::Sheet;
 use crate::json;
-use crate::jsonpath::shown;
+use skiff_api::jsonpath::shown;
 
 /// The containers of a pod spec, with their states if the pod has any.
 pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &mut Sheet) {

@@ -9,7 +9,7 @@ use super::template;
 use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::json;
-use crate::jsonpath::shown;
+use skiff_api::jsonpath::shown;
 
 /// The ReplicaSets of a Deployment.
 pub(super) async fn replica_sets(

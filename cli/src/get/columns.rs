@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use crate::error::CliError;
-use crate::jsonpath::{Path, shown};
 use crate::table::Table;
+use skiff_api::jsonpath::{Path, shown};
 
 /// The columns of a table: headings and where their cells come from.
 pub(super) struct CustomColumns(Vec<(String, Path)>);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use skiff_api::quantity;
 
 use crate::error::CliError;
-use crate::jsonpath::{Path, shown};
+use skiff_api::jsonpath::{Path, shown};
 
 /// Sorts items by a field of the object in each. Those without the field come first.
 ///

@@ -5,7 +5,7 @@ use axum::body::Body;
 use axum::response::Response;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use skiff_api::{Kind, Reason, Scope, Status, Subresource};
+use skiff_api::{Reason, Resource, Scope, Status, Subresource};
 
 use super::Api;
 use super::body;
@@ -146,12 +146,15 @@ fn decide(api: &Api, who: &Identity, spec: &Value) -> Result<(), Box<Status>> {
         )
     };
     let (group, resource) = (text("group").unwrap_or(""), text("resource").unwrap_or(""));
-    let kind = Kind::all()
-        .find(|kind| (kind.info().group, kind.info().plural) == (group, resource))
-        .ok_or_else(unknown)?;
+    let of = state.resources().find(|of| {
+        let info = of.kind().info();
+        (info.group, info.plural) == (group, resource)
+    });
+    let of = of.ok_or_else(unknown)?;
+    let kind = of.kind();
     let subresource = match text("subresource") {
         None => None,
-        Some(path) => Some(part(kind, path).ok_or_else(unknown)?),
+        Some(path) => Some(part(&of, path).ok_or_else(unknown)?),
     };
     let what = Attributes {
         verb: text("verb").unwrap_or(""),
@@ -164,7 +167,7 @@ fn decide(api: &Api, who: &Identity, spec: &Value) -> Result<(), Box<Status>> {
     Ok(authorize(&who, &What::Objects(what), &state)?)
 }
 
-fn part(kind: Kind, path: &str) -> Option<Subresource> {
-    let parts = kind.info().subresources;
+fn part(of: &Resource, path: &str) -> Option<Subresource> {
+    let parts = of.subresources();
     parts.iter().copied().find(|part| part.path() == path)
 }

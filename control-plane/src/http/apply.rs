@@ -26,7 +26,7 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
     let (key, part) = (call.key()?, call.target.subresource);
     let (config, warnings) = config(call, body).await?;
     let scope = Scope {
-        kind: key.kind,
+        of: &call.target.of,
         part,
         at: now(),
     };
@@ -68,7 +68,7 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
 fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Value, Status> {
     let mut value = ownership::apply(old, config, request)?;
     if request.scope.part != Some(Subresource::Status) {
-        let kept = request.scope.kind.schema().conform(&mut value);
+        let kept = request.scope.of.kind().schema().conform(&mut value);
         kept.map_err(|wrong| Status::failure(Reason::BadRequest, wrong.to_string()))?;
     }
     Ok(value)
@@ -84,12 +84,11 @@ fn refuse_successor(call: &Call, config: &Value) -> Result<(), Refused> {
         "uid mismatch: the provided object specified uid {uid}, and no existing object was found"
     );
     let name = call.target.name.as_deref().unwrap_or("");
-    Err(Status::conflict(call.target.kind, name, &why).into())
+    Err(Status::conflict(call.target.kind(), name, &why).into())
 }
 
 /// The configuration that the request brings, and what there is to say about it.
 async fn config(call: &Call, body: Body) -> Result<(Value, Vec<String>), Refused> {
-    let kind = call.target.kind;
     let bytes = body::read(body).await?;
     // Nearly every client writes its YAML as JSON, which is read faster.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
@@ -106,7 +105,7 @@ async fn config(call: &Call, body: Body) -> Result<(Value, Vec<String>), Refused
         config = of_scale(call, &config)?;
     }
     let validation = FieldValidation::parse(&call.query)?;
-    let warnings = body::check_part(kind, &mut config, validation)?;
+    let warnings = body::check_part(&call.target.of, &mut config, validation)?;
     let named = call.target.name.as_deref().unwrap_or("");
     let name = at(&config, "/metadata/name").as_str().unwrap_or("");
     if !name.is_empty() && name != named {
@@ -131,14 +130,14 @@ fn of_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
         let message = format!("invalid object type: {version}, Kind={kind}");
         return Err(refuse(Reason::BadRequest, message));
     }
-    let info = call.target.kind.info();
+    let of = &call.target.of;
     let metadata = ["name", "namespace", "uid", "resourceVersion"].map(|name| {
         let value = at(scale, &format!("/metadata/{name}"));
         (name.to_owned(), value.clone())
     });
     Ok(json!({
-        "apiVersion": info.api_version(),
-        "kind": info.name,
+        "apiVersion": of.api_version(),
+        "kind": of.kind().info().name,
         "metadata": Map::from_iter(metadata),
         "spec": {"replicas": at(scale, "/spec/replicas")},
     }))

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Body as _;
 use serde_json::Value;
 use skiff_api::schema::{Type, WrongType};
-use skiff_api::{Kind, Reason, manifest, protobuf};
+use skiff_api::{Reason, Resource, manifest, protobuf};
 
 use super::negotiate::{self, BodyType};
 use super::query::Query;
@@ -173,11 +173,11 @@ impl FieldValidation {
 /// # Errors
 /// 400 for a wrong type, and with `Strict` for unknown fields.
 pub(crate) fn check(
-    kind: Kind,
+    of: &Resource,
     value: &mut Value,
     validation: FieldValidation,
 ) -> Result<Vec<String>, Refused> {
-    check_by(Type::conform, kind, value, validation)
+    check_by(Type::conform, of, value, validation)
 }
 
 /// The same for what is a part of an object: a status, or what somebody applies.
@@ -185,22 +185,25 @@ pub(crate) fn check(
 /// # Errors
 /// As for [`check`].
 pub(crate) fn check_part(
-    kind: Kind,
+    of: &Resource,
     value: &mut Value,
     validation: FieldValidation,
 ) -> Result<Vec<String>, Refused> {
-    check_by(Type::conform_part, kind, value, validation)
+    check_by(Type::conform_part, of, value, validation)
 }
 
 fn check_by(
     conform: fn(Type<'static>, &mut Value) -> Result<Vec<String>, WrongType>,
-    kind: Kind,
+    of: &Resource,
     value: &mut Value,
     validation: FieldValidation,
 ) -> Result<Vec<String>, Refused> {
-    expect_type(kind, value)?;
-    let unknown = conform(kind.schema(), value)
-        .map_err(|wrong| bad(cannot_be_handled(kind, &wrong.to_string())))?;
+    expect_type(of, value)?;
+    let unknown = match of.custom() {
+        Some(custom) => custom.structure.prune(value),
+        None => conform(of.kind().schema(), value),
+    };
+    let unknown = unknown.map_err(|wrong| bad(cannot_be_handled(of, &wrong.to_string())))?;
     let words = unknown
         .iter()
         .map(|path| format!("unknown field \"{path}\""));
@@ -208,7 +211,7 @@ fn check_by(
     match validation {
         FieldValidation::Strict if !words.is_empty() => {
             let why = format!("strict decoding error: {}", words.join(", "));
-            Err(bad(cannot_be_handled(kind, &why)))
+            Err(bad(cannot_be_handled(of, &why)))
         }
         FieldValidation::Ignore => Ok(Vec::new()),
         FieldValidation::Warn | FieldValidation::Strict => Ok(words),
@@ -216,11 +219,11 @@ fn check_by(
 }
 
 /// A body may leave out its type, but not name another one.
-fn expect_type(kind: Kind, value: &Value) -> Result<(), Refused> {
-    let info = kind.info();
+fn expect_type(of: &Resource, value: &Value) -> Result<(), Refused> {
+    let info = of.kind().info();
     let text = |field: &str| value.get(field).and_then(Value::as_str).unwrap_or("");
     let (version, name) = (text("apiVersion"), text("kind"));
-    let expected = info.api_version();
+    let expected = of.api_version();
     if !version.is_empty() && version != expected {
         return Err(bad(format!(
             "the API version in the data ({version}) does not match the expected API version \
@@ -237,11 +240,11 @@ fn expect_type(kind: Kind, value: &Value) -> Result<(), Refused> {
     Ok(())
 }
 
-fn cannot_be_handled(kind: Kind, why: &str) -> String {
-    let info = kind.info();
+fn cannot_be_handled(of: &Resource, why: &str) -> String {
     format!(
         "{0} in version {1:?} cannot be handled as a {0}: {why}",
-        info.name, info.version
+        of.kind().info().name,
+        of.version()
     )
 }
 

@@ -47,6 +47,13 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
     let dialect = match of {
         BodyType::JsonPatch => Dialect::Json,
         BodyType::MergePatch => Dialect::Merge,
+        BodyType::StrategicPatch if call.custom().is_some() => {
+            return Err(negotiate::unsupported(
+                "the body of the request was in an unknown format - accepted media types include: \
+                 application/json-patch+json, application/merge-patch+json, \
+                 application/apply-patch+yaml",
+            ));
+        }
         BodyType::StrategicPatch => Dialect::Strategic,
         BodyType::Apply => return apply::answer(call, body).await,
         BodyType::Json | BodyType::Yaml | BodyType::Protobuf => {
@@ -64,8 +71,8 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
     change(call, Vec::new(), |old, warnings| {
         let of =
             ["apiVersion", "kind"].map(|field| (field, at(&old, &format!("/{field}")).clone()));
-        let mut value =
-            patch::apply(dialect, call.target.kind, old, patch.clone()).map_err(Status::from)?;
+        let mut value = patch::apply(dialect, call.target.of.schema(), old, patch.clone())
+            .map_err(Status::from)?;
         if dialect == Dialect::Strategic {
             // Such a patch changes a typed object: what type the patch names does not matter.
             of.into_iter()
@@ -83,10 +90,10 @@ fn check(call: &Call, value: &mut Value) -> Result<Vec<String>, Refused> {
     if call.target.subresource == Some(Subresource::Scale) {
         return Ok(Vec::new());
     }
-    let kind = call.target.kind;
+    let (kind, of) = (call.target.kind(), &call.target.of);
     let mut warnings = match call.target.subresource {
-        Some(Subresource::Status) => body::check_part(kind, value, validation)?,
-        Some(_) | None => body::check(kind, value, validation)?,
+        Some(Subresource::Status) => body::check_part(of, value, validation)?,
+        Some(_) | None => body::check(of, value, validation)?,
     };
     if call.target.subresource.is_none() {
         warnings.extend(kinds::warnings(kind, value));
@@ -117,8 +124,8 @@ pub(super) async fn change(
         let part = call.target.subresource;
         let by_scale = part == Some(Subresource::Scale) && writer != Writer::Applier;
         let shown = match by_scale {
-            true => admit::read_scale(old),
-            false => old.to_value(),
+            true => admit::read_scale(&call.target.of, old),
+            false => call.target.of.read(old),
         };
         let value = wanted(shown, &mut warnings)?;
         let request = admit::Request {
@@ -126,6 +133,7 @@ pub(super) async fn change(
             stamp: stamp(),
             user: &call.who.user,
             writer,
+            custom: call.custom(),
         };
         let new = match part {
             Some(Subresource::Scale) if by_scale => admit::scale(old, value, &request)?,
@@ -159,7 +167,9 @@ pub(super) async fn change(
 
 fn answer(call: &Call, object: &Object, warnings: &[String]) -> Result<Response, Refused> {
     let mut response = match call.target.subresource {
-        Some(Subresource::Scale) => reply::value(StatusCode::OK, &admit::read_scale(object)),
+        Some(Subresource::Scale) => {
+            reply::value(StatusCode::OK, &admit::read_scale(&call.target.of, object))
+        }
         Some(_) | None => written(call, StatusCode::OK, object)?,
     };
     reply::warn(response.headers_mut(), warnings);

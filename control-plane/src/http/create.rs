@@ -29,7 +29,7 @@ const DRAWS: usize = 8;
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = value(call, body).await?;
     let validation = FieldValidation::parse(&call.query)?;
-    let warnings = body::check(call.target.kind, &mut value, validation)?;
+    let warnings = body::check(&call.target.of, &mut value, validation)?;
     from_value(call, value, warnings).await
 }
 
@@ -45,7 +45,7 @@ pub(super) async fn from_value(
     // A client that can't read the answer learns that before anything is written.
     call.encoder()?;
     let dry_run = call.dry_run()?;
-    warnings.extend(kinds::warnings(call.target.kind, &value));
+    warnings.extend(kinds::warnings(call.target.kind(), &value));
     let object = create(call, value, dry_run).await?;
     remark(
         call,
@@ -90,9 +90,13 @@ pub(super) fn empty() -> Refused {
 }
 
 async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, Refused> {
-    let kind = call.target.kind;
+    let kind = call.target.kind();
     if let (Kind::Event, Some(node)) = (kind, call.who.node()) {
         call.api.pace.count(node, Instant::now())?;
+    }
+    if call.target.of.is_ending() {
+        let why = "create not allowed while custom resource definition is terminating";
+        return Err(refuse(Reason::MethodNotAllowed, why));
     }
     let namespace = call.target.namespace.as_deref().unwrap_or("");
     let draws = if at(&value, "/metadata/name")
@@ -114,6 +118,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
             stamp: stamp(),
             user: &call.who.user,
             writer,
+            custom: call.custom(),
         };
         let value = if draw == draws {
             value.take()

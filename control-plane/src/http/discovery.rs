@@ -1,11 +1,14 @@
 //! What is served: `/version`, `/api`, `/apis`, the resource lists and aggregated discovery, all
-//! derived from the table of kinds.
+//! derived from the table of kinds and the CustomResourceDefinitions.
+
+use std::cmp::Reverse;
 
 use axum::response::Response;
 use http::header::VARY;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use skiff_api::{Kind, KindInfo, Scope, Subresource};
+use skiff_api::{Kind, Resource, Scope, Subresource};
+use skiff_engine::State;
 
 use super::access::Review;
 use super::json::set;
@@ -57,7 +60,7 @@ fn go_arch() -> &'static str {
 }
 
 /// `/api`, plain or aggregated.
-pub(super) fn core_versions(headers: &HeaderMap) -> Response {
+pub(super) fn core_versions(headers: &HeaderMap, state: &State) -> Response {
     match negotiate::discovery(headers) {
         Discovery::Plain => {
             let versions = json!({
@@ -67,48 +70,49 @@ pub(super) fn core_versions(headers: &HeaderMap) -> Response {
             });
             vary(reply::value(StatusCode::OK, &versions))
         }
-        Discovery::V2 => aggregated("v2", &[""]),
-        Discovery::V2Beta1 => aggregated("v2beta1", &[""]),
+        Discovery::V2 => aggregated("v2", &Groups::core(state)),
+        Discovery::V2Beta1 => aggregated("v2beta1", &Groups::core(state)),
     }
 }
 
 /// `/apis`, plain or aggregated.
-pub(super) fn groups(headers: &HeaderMap) -> Response {
-    let names = group_names();
+pub(super) fn groups(headers: &HeaderMap, state: &State) -> Response {
+    let groups = Groups::named(state);
     match negotiate::discovery(headers) {
         Discovery::Plain => {
-            let groups: Vec<Value> = names.iter().map(|name| group_value(name)).collect();
+            let groups: Vec<Value> = groups.0.iter().map(Group::value).collect();
             let list = json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups});
             vary(reply::value(StatusCode::OK, &list))
         }
-        Discovery::V2 => aggregated("v2", &names),
-        Discovery::V2Beta1 => aggregated("v2beta1", &names),
+        Discovery::V2 => aggregated("v2", &groups),
+        Discovery::V2Beta1 => aggregated("v2beta1", &groups),
     }
 }
 
 /// `/apis/apps`.
-pub(super) fn group(name: &str) -> Option<Response> {
-    let name = group_names().into_iter().find(|found| *found == name)?;
-    let mut group = group_value(name);
+pub(super) fn group(name: &str, state: &State) -> Option<Response> {
+    let groups = Groups::named(state);
+    let mut group = groups.0.iter().find(|group| group.name == name)?.value();
     set(&mut group, "kind", "APIGroup");
     set(&mut group, "apiVersion", "v1");
     Some(reply::value(StatusCode::OK, &group))
 }
 
 /// `/api/v1`, `/apis/apps/v1`.
-pub(super) fn resources(version: &GroupVersion) -> Option<Response> {
-    let known = version.group.is_empty() || group_names().contains(&version.group.as_str());
-    if !known || version.version != "v1" {
-        return None;
-    }
+pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Response> {
+    let groups = match version.group.is_empty() {
+        true => Groups::core(state),
+        false => Groups::named(state),
+    };
+    let mut groups = groups.0.iter();
+    let group = groups.find(|group| group.name == version.group)?;
+    let mut versions = group.versions.iter();
+    let (_, found) = versions.find(|(name, _)| *name == version.version)?;
     let mut resources = Vec::new();
-    for info in kinds_of(&version.group) {
-        resources.push(resource(info));
-        resources.extend(
-            info.subresources
-                .iter()
-                .map(|part| subresource(info, *part)),
-        );
+    for of in found {
+        resources.push(resource(of));
+        let parts = of.subresources().iter();
+        resources.extend(parts.map(|part| subresource(of, *part)));
     }
     resources.extend(reviews_of(&version.group).map(review));
     let list = json!({
@@ -120,22 +124,80 @@ pub(super) fn resources(version: &GroupVersion) -> Option<Response> {
     Some(reply::value(StatusCode::OK, &list))
 }
 
-/// The groups served, without the core group.
-fn group_names() -> Vec<&'static str> {
-    let mut names: Vec<&str> = Vec::new();
-    let of_kinds = Kind::all().map(|kind| kind.info().group);
-    for name in of_kinds.chain(OTHER_GROUPS) {
-        if !name.is_empty() && !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    names
+/// What is served, by group.
+struct Groups(Vec<Group>);
+
+/// A group, and its kinds by version; the version to prefer comes first.
+struct Group {
+    name: String,
+    versions: Vec<(String, Vec<Resource>)>,
 }
 
-fn kinds_of(group: &str) -> impl Iterator<Item = &'static KindInfo> {
-    Kind::all()
-        .map(Kind::info)
-        .filter(move |info| info.group == group)
+impl Groups {
+    fn core(state: &State) -> Self {
+        Self::of(state, |group| group.is_empty())
+    }
+
+    fn named(state: &State) -> Self {
+        let mut groups = Self::of(state, |group| !group.is_empty());
+        for name in OTHER_GROUPS {
+            groups.version(name, "v1");
+        }
+        groups
+    }
+
+    fn of(state: &State, wanted: impl Fn(&str) -> bool) -> Self {
+        let mut groups = Self(Vec::new());
+        for of in state.resources() {
+            let group = of.kind().info().group;
+            if wanted(group) {
+                groups.version(group, of.version()).push(of.clone());
+            }
+        }
+        for group in &mut groups.0 {
+            let versions = &mut group.versions;
+            versions.sort_by_key(|(name, _)| Reverse(maturity(name)));
+        }
+        groups
+    }
+
+    /// The kinds of a version, which is added if it is new.
+    fn version(&mut self, group: &str, version: &str) -> &mut Vec<Resource> {
+        let place = self.0.iter().position(|known| known.name == group);
+        let place = place.unwrap_or_else(|| {
+            let (name, versions) = (group.to_owned(), Vec::new());
+            self.0.push(Group { name, versions });
+            self.0.len() - 1
+        });
+        #[expect(clippy::indexing_slicing, reason = "found or added just now")]
+        let versions = &mut self.0[place].versions;
+        let place = versions.iter().position(|(known, _)| known == version);
+        let place = place.unwrap_or_else(|| {
+            versions.push((version.to_owned(), Vec::new()));
+            versions.len() - 1
+        });
+        #[expect(clippy::indexing_slicing, reason = "found or added just now")]
+        let (_, kinds) = &mut versions[place];
+        kinds
+    }
+}
+
+/// Kubernetes' order of versions: `v2` before `v1`, those before `v2beta1`, that before `v1alpha2`, others last.
+fn maturity(version: &str) -> (u8, u32, u32) {
+    let parts = || {
+        let rest = version.strip_prefix('v')?;
+        let end = rest.find(|letter: char| !letter.is_ascii_digit());
+        let (major, rest) = rest.split_at(end.unwrap_or(rest.len()));
+        let major = major.parse().ok()?;
+        if rest.is_empty() {
+            return Some((3, major, 0));
+        }
+        let stages = [(2, "beta"), (1, "alpha")].into_iter();
+        let mut stages = stages.filter_map(|(stage, word)| Some((stage, rest.strip_prefix(word)?)));
+        let (stage, minor) = stages.next()?;
+        Some((stage, major, minor.parse().ok()?))
+    };
+    parts().unwrap_or_default()
 }
 
 fn reviews_of(group: &str) -> impl Iterator<Item = Review> {
@@ -143,39 +205,75 @@ fn reviews_of(group: &str) -> impl Iterator<Item = Review> {
     reviews.filter(move |review| review.group() == group)
 }
 
-fn group_value(name: &str) -> Value {
-    let version = json!({"groupVersion": format!("{name}/v1"), "version": "v1"});
-    json!({"name": name, "versions": [version], "preferredVersion": version})
+impl Group {
+    fn value(&self) -> Value {
+        let name = &self.name;
+        let versions = self.versions.iter().map(
+            |(version, _)| json!({"groupVersion": format!("{name}/{version}"), "version": version}),
+        );
+        let versions: Vec<Value> = versions.collect();
+        json!({"name": name, "versions": versions, "preferredVersion": versions.first()})
+    }
+
+    fn aggregated(&self) -> Value {
+        let versions = self.versions.iter().map(|(version, kinds)| {
+            let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
+            resources.extend(reviews_of(&self.name).map(|review| {
+                json!({
+                    "resource": review.plural(),
+                    "responseKind": {"group": self.name, "version": "v1", "kind": review.kind()},
+                    "scope": "Cluster",
+                    "singularResource": review.singular(),
+                    "verbs": ["create"],
+                })
+            }));
+            json!({"version": version, "resources": resources, "freshness": "Current"})
+        });
+        let versions: Vec<Value> = versions.collect();
+        let mut metadata = json!({"creationTimestamp": null});
+        if !self.name.is_empty() {
+            set(&mut metadata, "name", self.name.as_str());
+        }
+        json!({"metadata": metadata, "versions": versions})
+    }
 }
 
-fn resource(info: &KindInfo) -> Value {
+fn resource(of: &Resource) -> Value {
+    let info = of.kind().info();
     let mut value = json!({
         "name": info.plural,
-        "singularName": info.singular,
+        "singularName": of.singular(),
         "namespaced": info.scope == Scope::Namespaced,
         "kind": info.name,
-        "verbs": verbs(info),
+        "verbs": verbs(of.kind()),
     });
-    if !info.short_names.is_empty() {
-        set(&mut value, "shortNames", json!(info.short_names));
-    }
-    if !info.categories.is_empty() {
-        set(&mut value, "categories", json!(info.categories));
-    }
+    add_names(of, &mut value);
     value
 }
 
-fn verbs(info: &KindInfo) -> Vec<&'static str> {
+fn add_names(of: &Resource, value: &mut Value) {
+    for (field, words) in [
+        ("shortNames", of.short_names()),
+        ("categories", of.categories()),
+    ] {
+        if !words.is_empty() {
+            set(value, field, json!(words));
+        }
+    }
+}
+
+fn verbs(kind: Kind) -> Vec<&'static str> {
     // All namespaces at once is more than anybody means.
-    let left_out = (info.kind == Kind::Namespace).then_some("deletecollection");
+    let left_out = (kind == Kind::Namespace).then_some("deletecollection");
     VERBS
         .into_iter()
         .filter(|verb| Some(*verb) != left_out)
         .collect()
 }
 
-fn subresource(info: &KindInfo, part: Subresource) -> Value {
-    let (group, version, kind) = response_kind(info, part);
+fn subresource(of: &Resource, part: Subresource) -> Value {
+    let info = of.kind().info();
+    let (group, version, kind) = response_kind(of, part);
     let mut value = json!({
         "name": format!("{}/{}", info.plural, part.path()),
         "singularName": "",
@@ -183,7 +281,7 @@ fn subresource(info: &KindInfo, part: Subresource) -> Value {
         "kind": kind,
         "verbs": subresource_verbs(part),
     });
-    if (group, version) != (info.group, info.version) {
+    if (group, version) != (info.group, of.version()) {
         set(&mut value, "group", group);
         set(&mut value, "version", version);
     }
@@ -191,11 +289,11 @@ fn subresource(info: &KindInfo, part: Subresource) -> Value {
 }
 
 /// The group, version and kind that a subresource speaks.
-fn response_kind(info: &KindInfo, part: Subresource) -> (&'static str, &'static str, &'static str) {
-    let own = Kind::info(info.kind);
+fn response_kind(of: &Resource, part: Subresource) -> (&str, &str, &str) {
+    let info = of.kind().info();
     match part {
         Subresource::Status | Subresource::Log | Subresource::Resize => {
-            (own.group, own.version, own.name)
+            (info.group, of.version(), info.name)
         }
         Subresource::Scale => ("autoscaling", "v1", "Scale"),
         Subresource::Eviction => ("policy", "v1", "Eviction"),
@@ -223,8 +321,8 @@ fn review(review: Review) -> Value {
     })
 }
 
-fn aggregated(version: &str, groups: &[&str]) -> Response {
-    let items: Vec<Value> = groups.iter().map(|group| aggregated_group(group)).collect();
+fn aggregated(version: &str, groups: &Groups) -> Response {
+    let items: Vec<Value> = groups.0.iter().map(Group::aggregated).collect();
     let list = json!({
         "kind": "APIGroupDiscoveryList",
         "apiVersion": format!("apidiscovery.k8s.io/{version}"),
@@ -244,46 +342,18 @@ fn aggregated(version: &str, groups: &[&str]) -> Response {
     ))
 }
 
-fn aggregated_group(group: &str) -> Value {
-    let mut resources: Vec<Value> = kinds_of(group).map(aggregated_resource).collect();
-    resources.extend(reviews_of(group).map(|review| {
-        json!({
-            "resource": review.plural(),
-            "responseKind": {"group": group, "version": "v1", "kind": review.kind()},
-            "scope": "Cluster",
-            "singularResource": review.singular(),
-            "verbs": ["create"],
-        })
-    }));
-    let mut metadata = json!({"creationTimestamp": null});
-    if !group.is_empty() {
-        set(&mut metadata, "name", group);
-    }
-    json!({
-        "metadata": metadata,
-        "versions": [{"version": "v1", "resources": resources, "freshness": "Current"}],
-    })
-}
-
-fn aggregated_resource(info: &KindInfo) -> Value {
+fn aggregated_resource(of: &Resource) -> Value {
+    let info = of.kind().info();
     let mut value = json!({
         "resource": info.plural,
-        "responseKind": {"group": info.group, "version": info.version, "kind": info.name},
-        "scope": match info.scope {
-            Scope::Namespaced => "Namespaced",
-            Scope::Cluster => "Cluster",
-        },
-        "singularResource": info.singular,
-        "verbs": verbs(info),
+        "responseKind": {"group": info.group, "version": of.version(), "kind": info.name},
+        "scope": info.scope.word(),
+        "singularResource": of.singular(),
+        "verbs": verbs(of.kind()),
     });
-    if !info.short_names.is_empty() {
-        set(&mut value, "shortNames", json!(info.short_names));
-    }
-    if !info.categories.is_empty() {
-        set(&mut value, "categories", json!(info.categories));
-    }
-    let parts = info.subresources.iter().map(|part| {
-        let (group, version, kind) = response_kind(info, *part);
+    add_names(of, &mut value);
+    let parts = of.subresources().iter().map(|part| {
+        let (group, version, kind) = response_kind(of, *part);
         json!({
             "subresource": part.path(),
             "responseKind": {"group": group, "version": version, "kind": kind},

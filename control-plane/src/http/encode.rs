@@ -3,15 +3,15 @@
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use skiff_api::{Kind, Millis, Object, Revision};
+use skiff_api::{Millis, Object, Resource, Revision};
 
 use super::negotiate::{Form, Include, MetaVersion};
 use super::table;
 
 /// Writes objects of one kind in one form.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Encoder {
-    pub(crate) kind: Kind,
+    pub(crate) of: Resource,
     pub(crate) form: Form,
     /// For the ages in tables.
     pub(crate) now: Millis,
@@ -21,7 +21,7 @@ impl Encoder {
     /// Appends one object that stands by itself.
     pub(crate) fn object(&self, object: &Object, out: &mut Vec<u8>) {
         match self.form {
-            Form::Plain => object.write_json(out),
+            Form::Plain => self.of.write(object, out),
             Form::Metadata(version) => metadata(object, version, out),
             Form::Table(..) => {
                 self.begin(out);
@@ -36,7 +36,7 @@ impl Encoder {
         match self.form {
             Form::Plain => {
                 out.extend_from_slice(b"{\"apiVersion\":");
-                string(&self.kind.info().api_version(), out);
+                string(&self.of.api_version(), out);
                 out.extend_from_slice(b",\"items\":[");
             }
             Form::Metadata(version) => {
@@ -48,7 +48,7 @@ impl Encoder {
                 out.extend_from_slice(b"{\"apiVersion\":");
                 string(version.api_version(), out);
                 out.extend_from_slice(b",\"columnDefinitions\":");
-                table::write_columns(self.kind, out);
+                table::write_columns(&self.of, out);
                 out.extend_from_slice(b",\"kind\":\"Table\",\"rows\":[");
             }
         }
@@ -57,7 +57,7 @@ impl Encoder {
     /// Appends an item of a list; commas are the caller's business.
     pub(crate) fn item(&self, object: &Object, out: &mut Vec<u8>) {
         match self.form {
-            Form::Plain => object.write_json(out),
+            Form::Plain => self.of.write(object, out),
             Form::Metadata(version) => metadata(object, version, out),
             Form::Table(version, include) => self.row(object, version, include, out),
         }
@@ -69,7 +69,7 @@ impl Encoder {
         match self.form {
             Form::Plain => {
                 out.extend_from_slice(b",\"kind\":");
-                string(&format!("{}List", self.kind.info().name), out);
+                string(&format!("{}List", self.of.kind().info().name), out);
             }
             Form::Metadata(_) => {
                 out.extend_from_slice(b",\"kind\":\"PartialObjectMetadataList\"");
@@ -93,11 +93,11 @@ impl Encoder {
         }
         let api_version = match self.form {
             Form::Metadata(version) => version.api_version().to_owned(),
-            Form::Plain | Form::Table(..) => self.kind.info().api_version(),
+            Form::Plain | Form::Table(..) => self.of.api_version(),
         };
         let name = match self.form {
             Form::Metadata(_) => "PartialObjectMetadata",
-            Form::Plain | Form::Table(..) => self.kind.info().name,
+            Form::Plain | Form::Table(..) => self.of.kind().info().name,
         };
         let annotations = if ends_initial {
             "\"annotations\":{\"k8s.io/initial-events-end\":\"true\"},"
@@ -113,7 +113,7 @@ impl Encoder {
 
     fn row(&self, object: &Object, version: MetaVersion, include: Include, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"cells\":");
-        table::write_cells(object, self.now, out);
+        table::write_cells(&self.of, object, self.now, out);
         match include {
             Include::None => {}
             Include::Metadata => {
@@ -122,7 +122,7 @@ impl Encoder {
             }
             Include::Object => {
                 out.extend_from_slice(b",\"object\":");
-                object.write_json(out);
+                self.of.write(object, out);
             }
         }
         out.push(b'}');
@@ -164,6 +164,7 @@ pub(crate) fn serialize(value: &impl serde::Serialize, out: &mut Vec<u8>) {
 mod tests {
     use super::*;
     use serde_json::{Value, json};
+    use skiff_api::Kind;
 
     fn config_map() -> Object {
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1", "b": "2"},
@@ -177,7 +178,7 @@ mod tests {
     fn encoder(form: Form) -> Encoder {
         let now = Millis::parse("2026-11-22T17:30:36Z").unwrap();
         Encoder {
-            kind: Kind::ConfigMap,
+            of: Kind::ConfigMap.into(),
             form,
             now,
         }

@@ -1,7 +1,7 @@
 //! Field selectors by kind: which paths may be asked for, and what an object has there.
 
 use serde_json::Value;
-use skiff_api::{FieldSelector, Kind, Object, Reason, Scope, View};
+use skiff_api::{FieldSelector, Object, Reason, Resource, Scope, View};
 use skiff_engine::kinds::selectable;
 
 use super::reply::{Refused, refuse};
@@ -10,16 +10,17 @@ use super::reply::{Refused, refuse};
 ///
 /// # Errors
 /// 400 in Kubernetes' words.
-pub(crate) fn check(kind: Kind, selector: &FieldSelector) -> Result<(), Refused> {
-    let namespaced = kind.info().scope == Scope::Namespaced;
+pub(crate) fn check(of: &Resource, selector: &FieldSelector) -> Result<(), Refused> {
+    let namespaced = of.kind().info().scope == Scope::Namespaced;
+    let own = selectable(of);
     let known = |path: &str| {
         path == "metadata.name"
             || (path == "metadata.namespace" && namespaced)
-            || selectable(kind).contains(&path)
+            || own.contains(&path)
     };
     match selector.paths().find(|path| !known(path)) {
         None => Ok(()),
-        Some(path) if selectable(kind).is_empty() => {
+        Some(path) if own.is_empty() => {
             let message = format!(
                 "{path:?} is not a known field selector: \
                  only \"metadata.name\", \"metadata.namespace\""
@@ -50,7 +51,10 @@ fn summary(object: &Object, path: &str) -> Option<String> {
         ("spec.nodeName", View::Pod(pod)) => Some(pod.node.as_deref().unwrap_or("").to_owned()),
         ("status.phase", View::Pod(pod)) => Some(pod.phase.word().to_owned()),
         ("spec.unschedulable", View::Node(node)) => Some(node.unschedulable.to_string()),
-        (_, View::Pod(_) | View::Node(_) | View::Service(_) | View::Other) => None,
+        (
+            _,
+            View::Pod(_) | View::Node(_) | View::Service(_) | View::Definition(_) | View::Other,
+        ) => None,
     }
 }
 
@@ -77,6 +81,7 @@ fn field(object: &Value, path: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+    use skiff_api::Kind;
 
     #[test]
     fn objects_are_selected_by_their_fields() {
@@ -119,7 +124,7 @@ mod tests {
         ];
         for (object, text, expected) in cases {
             let selector = FieldSelector::parse(text).unwrap();
-            assert!(check(object.kind(), &selector).is_ok(), "{text}");
+            assert!(check(&object.kind().into(), &selector).is_ok(), "{text}");
             assert_eq!(matches(&selector, object), expected, "{text}");
         }
     }
@@ -145,7 +150,7 @@ mod tests {
             ),
         ];
         for (kind, text, expected) in cases {
-            let refused = check(kind, &FieldSelector::parse(text).unwrap()).unwrap_err();
+            let refused = check(&kind.into(), &FieldSelector::parse(text).unwrap()).unwrap_err();
             assert_eq!((refused.code, refused.message.as_str()), (400, expected));
         }
     }

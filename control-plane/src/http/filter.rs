@@ -41,9 +41,9 @@ impl Filter {
             .map_err(|err| bad("labelSelector", err.to_string()))?;
         let fields = FieldSelector::parse(query.get("fieldSelector").unwrap_or(""))
             .map_err(|err| bad("fieldSelector", err.to_string()))?;
-        fields::check(target.kind, &fields)?;
+        fields::check(&target.of, &fields)?;
         Ok(Self {
-            kind: target.kind,
+            kind: target.kind(),
             namespace: target.namespace.clone(),
             name: target.name.clone(),
             labels,

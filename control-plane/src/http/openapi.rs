@@ -9,7 +9,8 @@ use axum::response::Response;
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Map, Value, json};
-use skiff_api::{Kind, KindInfo, Scope};
+use skiff_api::{Kind, Resource, Scope};
+use skiff_engine::State;
 
 use super::path::GroupVersion;
 use super::reply;
@@ -19,29 +20,36 @@ use types::Edition;
 const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-types");
 
 /// `/openapi/v3`: where the documents are.
-pub(super) fn root() -> Response {
+pub(super) fn root(state: &State) -> Response {
     let mut paths = Map::new();
-    for info in Kind::all().map(Kind::info) {
-        let path = prefix(info);
+    for of in state.resources() {
+        let path = prefix(&of);
         let path = path.trim_start_matches('/');
-        let url = format!("/openapi/v3/{path}?hash={HASH}");
+        // Definitions change while a server runs.
+        let definitions = state.list(Kind::CustomResourceDefinition, None);
+        let revisions = definitions.map(|definition| definition.revision().0);
+        let newest = revisions
+            .filter(|_| of.kind().is_custom())
+            .max()
+            .unwrap_or(0);
+        let url = format!("/openapi/v3/{path}?hash={HASH}-{newest}");
         paths.insert(path.to_owned(), json!({"serverRelativeURL": url}));
     }
     reply::value(StatusCode::OK, &json!({"paths": paths}))
 }
 
 /// `/openapi/v3/apis/apps/v1`: the operations of one group version.
-pub(super) fn document(version: &GroupVersion) -> Option<Response> {
-    let is_served = |kind: &Kind| {
-        let info = kind.info();
-        info.group == version.group && info.version == version.version
-    };
+pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response> {
+    let served = state
+        .resources()
+        .filter(|of| of.kind().info().group == version.group && of.version() == version.version);
+    let served: Vec<Resource> = served.collect();
     let mut paths = Map::new();
-    for info in Kind::all().filter(is_served).map(Kind::info) {
-        let collection = collection_path(info);
+    for of in &served {
+        let collection = collection_path(of);
         let one = format!("{collection}/{{name}}");
-        paths.insert(collection, json!({"post": operation(info, "post")}));
-        let object = json!({"put": operation(info, "put"), "patch": operation(info, "patch")});
+        paths.insert(collection, json!({"post": operation(of, "post")}));
+        let object = json!({"put": operation(of, "put"), "patch": operation(of, "patch")});
         paths.insert(one, object);
     }
     if paths.is_empty() {
@@ -51,7 +59,7 @@ pub(super) fn document(version: &GroupVersion) -> Option<Response> {
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes", "version": "v1.33.0"},
         "paths": paths,
-        "components": {"schemas": types::definitions(Edition::Three, Kind::all().filter(is_served))},
+        "components": {"schemas": types::definitions(Edition::Three, served.into_iter())},
     });
     Some(reply::value(StatusCode::OK, &document))
 }
@@ -62,7 +70,7 @@ pub(super) fn legacy(headers: &HeaderMap) -> Response {
         .get(ACCEPT)
         .and_then(|value| value.to_str().ok())
         .unwrap_or("");
-    let definitions = types::definitions(Edition::Two, Kind::all());
+    let definitions = types::definitions(Edition::Two, Kind::all().map(Resource::from));
     if accept.trim() == "application/json" {
         let info = json!({"title": "Kubernetes", "version": "v1.33.0"});
         let document =
@@ -75,31 +83,33 @@ pub(super) fn legacy(headers: &HeaderMap) -> Response {
 }
 
 /// `/api/v1`, `/apis/apps/v1`.
-fn prefix(info: &KindInfo) -> String {
-    if info.group.is_empty() {
-        format!("/api/{}", info.version)
+fn prefix(of: &Resource) -> String {
+    if of.kind().info().group.is_empty() {
+        format!("/api/{}", of.version())
     } else {
-        format!("/apis/{}/{}", info.group, info.version)
+        format!("/apis/{}", of.api_version())
     }
 }
 
-fn collection_path(info: &KindInfo) -> String {
+fn collection_path(of: &Resource) -> String {
+    let info = of.kind().info();
     match info.scope {
-        Scope::Namespaced => format!("{}/namespaces/{{namespace}}/{}", prefix(info), info.plural),
-        Scope::Cluster => format!("{}/{}", prefix(info), info.plural),
+        Scope::Namespaced => format!("{}/namespaces/{{namespace}}/{}", prefix(of), info.plural),
+        Scope::Cluster => format!("{}/{}", prefix(of), info.plural),
     }
 }
 
-fn operation(info: &KindInfo, action: &str) -> Value {
+fn operation(of: &Resource, action: &str) -> Value {
+    let info = of.kind().info();
     let parameter = |name: &str| json!({"name": name, "in": "query", "schema": {"type": "string", "uniqueItems": true}});
     let parameters = ["dryRun", "fieldManager", "fieldValidation"].map(parameter);
     json!({
-        "operationId": format!("{action}{}{}", info.version, info.name),
+        "operationId": format!("{action}{}{}", of.version(), info.name),
         "parameters": parameters,
         "responses": {"200": {"description": "OK"}},
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {
-            "group": info.group, "version": info.version, "kind": info.name,
+            "group": info.group, "version": of.version(), "kind": info.name,
         },
     })
 }

@@ -1,9 +1,9 @@
 //! Request paths as routes (step 3 of the walk): which kind, namespace, name and subresource.
-//! Pure: knows the kinds of `api::Kind` and nothing else, so a new kind needs no line here.
+//! Pure: is told which kinds there are, so that a new kind needs no line here.
 
 use std::borrow::Cow;
 
-use skiff_api::{Key, Kind, Scope, Subresource};
+use skiff_api::{Key, Kind, Resource, Scope, Subresource};
 
 use super::access::Review;
 use super::query::percent_decode;
@@ -45,7 +45,8 @@ pub(crate) struct GroupVersion {
 /// The objects, object or part of one that a path names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    pub(crate) kind: Kind,
+    /// The kind, in the version that the path names.
+    pub(crate) of: Resource,
     /// `None` for cluster-scoped kinds, and for all namespaces at once.
     pub(crate) namespace: Option<String>,
     /// `None` for a collection.
@@ -53,12 +54,20 @@ pub(crate) struct Target {
     pub(crate) subresource: Option<Subresource>,
 }
 
+/// Finds a kind by group, version and plural.
+pub(crate) type Find<'a> = &'a dyn Fn(&str, &str, &str) -> Option<Resource>;
+
 impl Target {
+    /// The kind.
+    pub(crate) const fn kind(&self) -> Kind {
+        self.of.kind()
+    }
+
     /// The object's key, unless the path names a collection.
     pub(crate) fn key(&self) -> Option<Key> {
         let name = self.name.as_deref()?;
         Some(Key::new(
-            self.kind,
+            self.kind(),
             self.namespace.as_deref().unwrap_or(""),
             name,
         ))
@@ -67,7 +76,7 @@ impl Target {
 
 impl Route {
     /// Reads a path; `None` if it leads nowhere.
-    pub(crate) fn parse(path: &str) -> Option<Self> {
+    pub(crate) fn parse(path: &str, find: Find<'_>) -> Option<Self> {
         let path = path.strip_prefix('/')?;
         let path = path.strip_suffix('/').unwrap_or(path);
         let parts: Option<Vec<Cow<'_, str>>> = path.split('/').map(percent_decode).collect();
@@ -87,14 +96,14 @@ impl Route {
             ["openapi", "v3", "apis", group, version] => {
                 Some(Self::OpenApiV3Of(GroupVersion::new(group, version)))
             }
-            ["api", version, rest @ ..] => Self::resource("", version, rest),
+            ["api", version, rest @ ..] => Self::resource("", version, rest, find),
             ["apis", group, version, rest @ ..] => {
                 let review = match rest {
                     [plural] => Review::by_path(group, version, plural),
                     _ => None,
                 };
                 review.map_or_else(
-                    || Self::resource(group, version, rest),
+                    || Self::resource(group, version, rest, find),
                     |of| Some(Self::Review(of)),
                 )
             }
@@ -102,21 +111,22 @@ impl Route {
         }
     }
 
-    fn resource(group: &str, version: &str, rest: &[&str]) -> Option<Self> {
+    fn resource(group: &str, version: &str, rest: &[&str], find: Find<'_>) -> Option<Self> {
         match rest {
             [] => Some(Self::Resources(GroupVersion::new(group, version))),
             // `namespaces/shop/status` is a part of a namespace, not a kind in it.
             ["namespaces", namespace, plural, rest @ ..]
-                if !(rest.is_empty() && subresource(Kind::Namespace, plural).is_some()) =>
+                if !(rest.is_empty() && subresource(&Kind::Namespace.into(), plural).is_some()) =>
             {
-                let kind = Kind::by_path(group, version, plural)?;
-                (kind.info().scope == Scope::Namespaced && !namespace.is_empty()).then_some(())?;
-                Target::of(kind, Some(namespace), rest).map(Self::Objects)
+                let of = find(group, version, plural)?;
+                let is_inside = of.kind().info().scope == Scope::Namespaced;
+                (is_inside && !namespace.is_empty()).then_some(())?;
+                Target::of(of, Some(namespace), rest).map(Self::Objects)
             }
             [plural, rest @ ..] => {
-                let kind = Kind::by_path(group, version, plural)?;
-                (kind.info().scope == Scope::Cluster || rest.is_empty()).then_some(())?;
-                Target::of(kind, None, rest).map(Self::Objects)
+                let of = find(group, version, plural)?;
+                (of.kind().info().scope == Scope::Cluster || rest.is_empty()).then_some(())?;
+                Target::of(of, None, rest).map(Self::Objects)
             }
         }
     }
@@ -141,15 +151,15 @@ impl GroupVersion {
 }
 
 impl Target {
-    fn of(kind: Kind, namespace: Option<&str>, rest: &[&str]) -> Option<Self> {
+    fn of(of: Resource, namespace: Option<&str>, rest: &[&str]) -> Option<Self> {
         let (name, subresource) = match rest {
             [] => (None, None),
             [name] => (Some(*name), None),
-            [name, part] => (Some(*name), Some(subresource(kind, part)?)),
+            [name, part] => (Some(*name), Some(subresource(&of, part)?)),
             _ => return None,
         };
         (name != Some("")).then(|| Self {
-            kind,
+            of,
             namespace: namespace.map(str::to_owned),
             name: name.map(str::to_owned),
             subresource,
@@ -157,8 +167,8 @@ impl Target {
     }
 }
 
-fn subresource(kind: Kind, part: &str) -> Option<Subresource> {
-    let parts = kind.info().subresources;
+fn subresource(of: &Resource, part: &str) -> Option<Subresource> {
+    let parts = of.subresources();
     parts.iter().copied().find(|sub| sub.path() == part)
 }
 
@@ -171,7 +181,7 @@ mod tests {
         match route {
             Some(Route::Objects(target)) => format!(
                 "{} {} {} {}",
-                target.kind,
+                target.kind(),
                 target.namespace.as_deref().unwrap_or("-"),
                 target.name.as_deref().unwrap_or("-"),
                 target.subresource.map_or("-", Subresource::path),
@@ -226,7 +236,10 @@ mod tests {
             ("", "nowhere"),
         ];
         for (path, expected) in cases {
-            assert_eq!(spell(Route::parse(path)), expected, "{path}");
+            let find = |group: &str, version: &str, plural: &str| {
+                Kind::by_path(group, version, plural).map(Resource::from)
+            };
+            assert_eq!(spell(Route::parse(path, &find)), expected, "{path}");
         }
     }
 }

@@ -164,6 +164,7 @@ pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
             state: &state,
             stamp: stamp(),
             user: &call.who.user,
+            custom: None,
             writer: Writer::Skiff,
         };
         let bound = admit::bind(pod, &binding, &request)?;

@@ -27,7 +27,10 @@ pub(super) async fn object(call: &Call) -> Result<Response, Refused> {
 /// 404 if there is no such object.
 pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
     let object = find(call).await?;
-    Ok(reply::value(StatusCode::OK, &admit::read_scale(&object)))
+    Ok(reply::value(
+        StatusCode::OK,
+        &admit::read_scale(&call.target.of, &object),
+    ))
 }
 
 /// The object that the path names, as fresh as asked.

@@ -160,6 +160,7 @@ fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, R
         stamp: stamp(),
         user: &call.who.user,
         writer: Writer::Skiff,
+        custom: None,
     };
     Ok(match admit::delete(old, &wish.options, &request)? {
         Deletion::Unchanged(object) => Plan::Done(Deleted::Marked(object)),

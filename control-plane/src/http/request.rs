@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
-use skiff_api::{FieldSelector, Key, Kind, Millis, Subresource};
+use skiff_api::{FieldSelector, Key, Kind, Millis, Resource, Subresource};
 use skiff_engine::State;
 
 use super::encode::Encoder;
@@ -48,13 +48,13 @@ impl Verb {
             ("PUT", _) if named && is_written => Self::Update,
             ("PATCH", _) if named && is_written => Self::Patch,
             ("DELETE", None) if named => Self::Delete,
-            ("DELETE", None) if target.kind != Kind::Namespace => Self::DeleteCollection,
+            ("DELETE", None) if target.kind() != Kind::Namespace => Self::DeleteCollection,
             _ => return Err(not_allowed()),
         };
         // Creating needs a namespace to create in.
         let nowhere = verb == Self::Create
             && target.namespace.is_none()
-            && target.kind.info().scope == skiff_api::Scope::Namespaced;
+            && target.kind().info().scope == skiff_api::Scope::Namespaced;
         if nowhere {
             Err(not_allowed())
         } else {
@@ -98,7 +98,7 @@ impl Call {
         let fields = fields.and_then(Result::ok).unwrap_or_default();
         let what = Attributes {
             verb: verb.word(),
-            kind: self.target.kind,
+            kind: self.target.kind(),
             subresource: self.target.subresource,
             namespace: self.target.namespace.as_deref(),
             name: self
@@ -133,6 +133,11 @@ impl Call {
         Ok(authorize(&who, &what, state)?)
     }
 
+    /// The version of a custom kind that the path names.
+    pub(super) fn custom(&self) -> Option<&Resource> {
+        Some(&self.target.of).filter(|of| of.kind().is_custom())
+    }
+
     /// The object's key.
     ///
     /// # Errors
@@ -148,7 +153,7 @@ impl Call {
     pub(super) fn encoder(&self) -> Result<Encoder, Refused> {
         let form = negotiate::form(&self.headers, self.query.get("includeObject"))?;
         Ok(Encoder {
-            kind: self.target.kind,
+            of: self.target.of.clone(),
             form,
             now: now(),
         })

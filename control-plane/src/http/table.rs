@@ -1,30 +1,27 @@
 //! `as=Table`: the columns that `kubectl get` prints. What they are is the kinds' matter
 //! (`engine/src/kinds/`).
 
-use serde_json::{Value, json};
-use skiff_api::{Kind, Millis, Object};
-use skiff_engine::kinds::columns;
+use serde_json::json;
+use skiff_api::{Millis, Object, Resource};
+use skiff_engine::kinds::{cells, headings};
 
 use super::encode::serialize;
 
 /// Appends the column definitions of a kind.
-pub(super) fn write_columns(kind: Kind, out: &mut Vec<u8>) {
-    let definitions = columns(kind).iter().map(|column| {
+pub(super) fn write_columns(of: &Resource, out: &mut Vec<u8>) {
+    let headings = headings(of).into_iter().map(|heading| {
         json!({
-            "name": column.name,
-            "type": column.of,
-            "format": if column.name == "Name" { "name" } else { "" },
-            "description": "",
-            "priority": i32::from(column.is_wide),
+            "name": heading.name,
+            "type": heading.of,
+            "format": heading.format,
+            "description": heading.description,
+            "priority": heading.priority,
         })
     });
-    serialize(&definitions.collect::<Vec<_>>(), out);
+    serialize(&headings.collect::<Vec<_>>(), out);
 }
 
 /// Appends the cells of an object, one for each column.
-pub(super) fn write_cells(object: &Object, now: Millis, out: &mut Vec<u8>) {
-    let value = object.to_value();
-    let cells = columns(object.kind()).iter();
-    let cells: Vec<Value> = cells.map(|column| (column.cell)(&value, now)).collect();
-    serialize(&cells, out);
+pub(super) fn write_cells(of: &Resource, object: &Object, now: Millis, out: &mut Vec<u8>) {
+    serialize(&cells(of, &object.to_value(), now), out);
 }

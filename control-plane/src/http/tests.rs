@@ -2,6 +2,7 @@
 
 mod about;
 mod applies;
+mod customs;
 mod lists;
 mod protobuf;
 mod watches;

@@ -133,7 +133,7 @@ impl Watching {
         let Some(objects) = &mut self.initial else {
             return;
         };
-        let encoder = self.encoder;
+        let encoder = &self.encoder;
         let more = objects.read(|object| {
             event("ADDED", encoder, object, out);
             if out.len() < CHUNK { Go::On } else { Go::Rest }
@@ -187,9 +187,9 @@ impl Watching {
 
     fn tell(&self, change: &Change, out: &mut Vec<u8>) {
         match self.filter.transition(change) {
-            Some(Transition::Added(object)) => event("ADDED", self.encoder, &object, out),
-            Some(Transition::Modified(object)) => event("MODIFIED", self.encoder, &object, out),
-            Some(Transition::Deleted(object)) => event("DELETED", self.encoder, &object, out),
+            Some(Transition::Added(object)) => event("ADDED", &self.encoder, &object, out),
+            Some(Transition::Modified(object)) => event("MODIFIED", &self.encoder, &object, out),
+            Some(Transition::Deleted(object)) => event("DELETED", &self.encoder, &object, out),
             None => {}
         }
     }
@@ -206,7 +206,7 @@ async fn turned(flag: &mut Receiver<bool>) {
     drop(flag.wait_for(|set| *set).await);
 }
 
-fn event(of: &str, encoder: Encoder, object: &Object, out: &mut Vec<u8>) {
+fn event(of: &str, encoder: &Encoder, object: &Object, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"type\":\"");
     out.extend_from_slice(of.as_bytes());
     out.extend_from_slice(b"\",\"object\":");

@@ -47,7 +47,7 @@ pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Obje
         annotations.insert(name.to_owned(), text.clone());
     }
     scheduled(&mut value, request);
-    finish(value)
+    finish(Kind::Pod, value)
 }
 
 /// Sets the condition `PodScheduled`.

@@ -154,7 +154,7 @@ pub fn delete(
     if key.kind == Kind::Namespace {
         entry(&mut value, "status").insert("phase".into(), "Terminating".into());
     }
-    let new = finish(value)?;
+    let new = finish(key.kind, value)?;
     if new.same_content(old) {
         return Ok(Deletion::Unchanged(old.clone()));
     }

@@ -188,9 +188,18 @@ impl Errors {
 
     /// This is none of the words that may stand here.
     pub(crate) fn not_supported(&mut self, at: &At<'_, '_>, words: &[&str]) {
-        let quoted: Vec<String> = words.iter().map(json).collect();
+        self.unsupported(at, at.text(), words);
+    }
+
+    /// This is none of the values that may stand here.
+    pub(crate) fn none_of(&mut self, at: &At<'_, '_>, values: &[Value]) {
+        self.unsupported(at, at.value, values);
+    }
+
+    fn unsupported(&mut self, at: &At<'_, '_>, shown: impl Serialize, values: &[impl Serialize]) {
+        let quoted: Vec<String> = values.iter().map(json).collect();
         let detail = format!("supported values: {}", quoted.join(", "));
-        let shown = format!("Unsupported value: {}", json(at.text()));
+        let shown = format!("Unsupported value: {}", json(shown));
         self.add("FieldValueNotSupported", at, shown, &detail);
     }
 
@@ -233,6 +242,11 @@ impl Errors {
         } else if !self.causes.contains(&cause) {
             self.causes.push(cause);
         }
+    }
+
+    /// Whether nothing is wrong so far.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.causes.is_empty()
     }
 
     /// Nothing, or the 422 that names every wrong field.

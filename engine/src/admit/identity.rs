@@ -2,21 +2,21 @@
 //! its life (uid) and its version.
 
 use serde_json::Value;
-use skiff_api::{Cause, Key, Kind, Object, Reason, Scope, Status};
+use skiff_api::{Cause, Key, Kind, Object, Reason, Resource, Scope, Status};
 
 use super::{field, text};
 use crate::State;
 
 /// A body of another kind, or for another namespace than its path, is refused.
-pub(super) fn check_identity(kind: Kind, namespace: &str, value: &Value) -> Result<(), Status> {
-    let info = kind.info();
+pub(super) fn check_identity(of: &Resource, namespace: &str, value: &Value) -> Result<(), Status> {
+    let info = of.kind().info();
     if !value.is_object() {
         return Err(Status::failure(
             Reason::BadRequest,
             "the body of the request must be a map",
         ));
     }
-    let (version, expected) = (field(value, "apiVersion"), info.api_version());
+    let (version, expected) = (field(value, "apiVersion"), of.api_version());
     if !version.is_empty() && version != expected {
         let message = format!(
             "the API version in the data ({version}) does not match the expected API version \
@@ -43,8 +43,8 @@ pub(super) fn check_identity(kind: Kind, namespace: &str, value: &Value) -> Resu
 }
 
 /// An update must be about the same object, of the same life, and not about an older one.
-pub(super) fn check_same(old: &Object, value: &Value) -> Result<(), Status> {
-    check_identity(old.kind(), &old.key().namespace, value)?;
+pub(super) fn check_same(of: &Resource, old: &Object, value: &Value) -> Result<(), Status> {
+    check_identity(of, &old.key().namespace, value)?;
     check_same_life(old, value)
 }
 

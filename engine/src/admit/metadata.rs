@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
-use skiff_api::{Kind, Millis, Object, Scope};
+use skiff_api::{Kind, Millis, Object, Resource, Scope, Subresource};
 
 use super::field::{At, Errors};
 use super::names;
@@ -87,9 +87,17 @@ fn restore(old: &Map<String, Value>, meta: &mut Map<String, Value>, fields: &[&s
     }
 }
 
-/// Counts a change of `spec`.
-pub(super) fn count_generation(old: &Object, before: &Value, value: &mut Value) {
-    if old.meta().generation > 0 && before.get("spec") != value.get("spec") {
+/// Counts a change of what is wished for: of everything but metadata and a status that is written by itself.
+pub(super) fn count_generation(of: &Resource, old: &Object, before: &Value, value: &mut Value) {
+    let has_status = of.has(Subresource::Status);
+    let wish = |value: &Value| {
+        let mut value = value.clone();
+        if let Value::Object(fields) = &mut value {
+            fields.retain(|name, _| name != "metadata" && !(has_status && name == "status"));
+        }
+        value
+    };
+    if old.meta().generation > 0 && wish(before) != wish(value) {
         let generation = old.meta().generation.saturating_add(1);
         entry(value, "metadata").insert("generation".into(), generation.into());
     }

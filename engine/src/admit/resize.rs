@@ -1,7 +1,7 @@
 //! The `resize` subresource of pods, which answers with the whole pod.
 
 use serde_json::Value;
-use skiff_api::{Kind, Object, Status, Subresource};
+use skiff_api::{Kind, Object, Resource, Status, Subresource};
 
 use super::field::{At, Errors};
 use super::identity::check_same;
@@ -16,7 +16,8 @@ use crate::ownership::Writer;
 /// 400 if the value is another object's, 409 if it names another uid or an older resourceVersion, 422
 /// for wrong amounts and for every other change of the spec.
 pub fn resize(old: &Object, mut value: Value, request: &Request<'_>) -> Result<Object, Status> {
-    check_same(old, &value)?;
+    let of = Resource::from(Kind::Pod);
+    check_same(&of, old, &value)?;
     let rules = rules(Kind::Pod);
     (rules.default)(&mut value);
     let before = old.to_value();
@@ -29,13 +30,13 @@ pub fn resize(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
         entry(&mut new, "metadata").insert("managedFields".into(), owners);
     }
     let part = Some(Subresource::Resize);
-    let owners = request.record(Kind::Pod, part, Some(&before), &mut new);
+    let owners = request.record(&of, part, Some(&before), &mut new);
     let mut errors = Errors::default();
     let at = At::root(&new);
     metadata::validate(Kind::Pod, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
     validate_resize(&At::root(&before), &at, &mut errors);
     errors.into_result(Kind::Pod, &old.key().name)?;
-    metadata::count_generation(old, &before, &mut new);
-    finish_with(new, owners)
+    metadata::count_generation(&of, old, &before, &mut new);
+    finish_with(Kind::Pod, new, owners)
 }

@@ -1,21 +1,22 @@
 //! The `scale` subresource: the replica count of a workload as an `autoscaling/v1 Scale`.
 
 use serde_json::{Value, json};
-use skiff_api::{Cause, Object, Reason, Revision, Status, Subresource};
+use skiff_api::{Cause, Object, Reason, Resource, Revision, Status, Subresource};
 
 use super::identity::check_same_life;
-use super::{Request, entry, field, finish_with, metadata};
+use super::{Request, field, finish_with, map, metadata};
 
-/// The Scale of a Deployment or ReplicaSet.
+/// The Scale of an object that has one.
 #[must_use]
-pub fn read_scale(object: &Object) -> Value {
-    let value = object.to_value();
-    let count = |part: &str| {
-        let part = value.get(part).and_then(|part| part.get("replicas"));
-        part.and_then(Value::as_i64).unwrap_or(0)
+pub fn read_scale(of: &Resource, object: &Object) -> Value {
+    let (value, paths) = (object.to_value(), of.scale_paths());
+    let count = |path: &str| {
+        let found = value.pointer(&pointer(path));
+        found.and_then(Value::as_i64).unwrap_or(0)
     };
     let revision = (object.revision() > Revision(0)).then(|| object.revision().to_string());
-    let selector = value.get("spec").and_then(|spec| spec.get("selector"));
+    let selector = paths.label_selector_path.as_deref();
+    let selector = selector.and_then(|path| value.pointer(&pointer(path)));
     json!({
         "apiVersion": "autoscaling/v1",
         "kind": "Scale",
@@ -26,9 +27,9 @@ pub fn read_scale(object: &Object) -> Value {
             "creationTimestamp": object.meta().created.rfc3339(),
             "resourceVersion": revision.unwrap_or_default(),
         },
-        "spec": {"replicas": count("spec")},
+        "spec": {"replicas": count(&paths.spec_replicas_path)},
         "status": {
-            "replicas": count("status"),
+            "replicas": count(&paths.status_replicas_path),
             "selector": selector.map(selector_text).unwrap_or_default(),
         },
     })
@@ -60,11 +61,22 @@ pub fn scale(old: &Object, value: Value, request: &Request<'_>) -> Result<Object
     }
     let before = old.to_value();
     let mut new = before.clone();
-    entry(&mut new, "spec").insert("replicas".into(), replicas.into());
+    let of = request.version_of(old.kind());
+    let path = of.scale_paths().spec_replicas_path;
+    let mut place = &mut new;
+    for field in path.split('.').filter(|field| !field.is_empty()) {
+        place = map(place).entry(field).or_insert(Value::Null);
+    }
+    *place = replicas.into();
     let part = Some(Subresource::Scale);
-    let owners = request.record(old.kind(), part, Some(&before), &mut new);
-    metadata::count_generation(old, &before, &mut new);
-    finish_with(new, owners)
+    let owners = request.record(&of, part, Some(&before), &mut new);
+    metadata::count_generation(&of, old, &before, &mut new);
+    finish_with(old.kind(), new, owners)
+}
+
+/// A dotted path as a JSON pointer.
+fn pointer(path: &str) -> String {
+    path.replace('.', "/")
 }
 
 fn negative(name: &str, replicas: i64) -> Status {
@@ -88,8 +100,11 @@ fn negative(name: &str, replicas: i64) -> Status {
     status
 }
 
-/// A `metav1.LabelSelector` as a query: `app=web,tier in (a,b)`.
+/// A `metav1.LabelSelector` as a query: `app=web,tier in (a,b)`. Custom resources have it as one already.
 fn selector_text(selector: &Value) -> String {
+    if let Some(text) = selector.as_str() {
+        return text.to_owned();
+    }
     let labels = selector.get("matchLabels").and_then(Value::as_object);
     let mut parts: Vec<(String, String)> = labels
         .into_iter()

@@ -50,6 +50,7 @@ fn request(state: &State) -> Request<'_> {
         stamp,
         user: "admin",
         writer: Writer::Skiff,
+        custom: None,
     }
 }
 

@@ -5,16 +5,29 @@ use skiff_api::{LabelSelector, Millis, json};
 
 use super::age;
 
-/// A column, and what an object has there.
-pub struct Column {
-    /// Its heading.
-    pub name: &'static str,
+/// What the API says of a column.
+#[derive(Clone, Copy, Debug)]
+pub struct Heading<'a> {
+    /// The heading itself.
+    pub name: &'a str,
     /// The type of its cells, as OpenAPI names it.
-    pub of: &'static str,
+    pub of: &'a str,
+    /// The form of that type.
+    pub format: &'a str,
+    /// What is in it.
+    pub description: &'a str,
+    /// With more than 0, only `-o wide` shows it.
+    pub priority: i32,
+}
+
+/// A column, and what an object has there.
+pub(crate) struct Column {
+    pub(super) name: &'static str,
+    pub(super) of: &'static str,
     /// Whether only `-o wide` shows it.
-    pub is_wide: bool,
+    pub(super) is_wide: bool,
     /// The cell of an object at a time.
-    pub cell: fn(&Value, Millis) -> Value,
+    pub(super) cell: fn(&Value, Millis) -> Value,
 }
 
 impl Column {
@@ -33,6 +46,16 @@ impl Column {
         Self {
             of: "integer",
             ..Self::text(name, cell)
+        }
+    }
+
+    pub(super) fn heading(&self) -> Heading<'_> {
+        Heading {
+            name: self.name,
+            of: self.of,
+            format: if self.name == "Name" { "name" } else { "" },
+            description: "",
+            priority: i32::from(self.is_wide),
         }
     }
 

@@ -25,7 +25,7 @@ pub struct Apply<'a> {
     /// Whether it takes fields from other managers.
     pub force: bool,
     /// To what.
-    pub scope: Scope,
+    pub scope: Scope<'a>,
 }
 
 /// Applies a configuration to an object, or to none: then it becomes one. What comes out still has to be
@@ -89,7 +89,7 @@ fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
     };
     let (version, kind) = (text(config, "apiVersion"), text(config, "kind"));
     let kind_of = format!("{version}, Kind={kind}");
-    if version != scope.version() || kind != scope.kind.info().name {
+    if version != scope.of.api_version() || kind != scope.of.kind().info().name {
         let slash = if version.contains('/') { "" } else { "/" };
         return bad(format!("invalid object type: {slash}{kind_of}"));
     }
@@ -104,7 +104,7 @@ fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
 }
 
 /// Who owns what of an object, as far as requests to this part of it are concerned.
-fn owners(live: &Value, scope: &Scope) -> Vec<Entry> {
+fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     let version = scope.version();
     let known = managed(live).and_then(|entries| entries::read(entries, &version).ok());
     let mut owners = known.unwrap_or_default();

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use serde_json::json;
-use skiff_api::Status;
+use skiff_api::{Kind, Status};
 
 use super::*;
 
 /// An object and those who write it.
 struct Shared {
-    kind: Kind,
+    of: Resource,
     seconds: i64,
     value: Option<Value>,
 }
@@ -18,23 +18,24 @@ struct Shared {
 impl Shared {
     fn new(kind: Kind) -> Self {
         Self {
-            kind,
+            of: kind.into(),
             seconds: 0,
             value: None,
         }
     }
 
-    fn scope(&mut self) -> Scope {
+    fn scope<'a>(&mut self, of: &'a Resource) -> Scope<'a> {
         self.seconds += 1;
         Scope {
-            kind: self.kind,
+            of,
             part: None,
             at: Millis(self.seconds * 1000),
         }
     }
 
     fn apply(&mut self, manager: &str, config: &Value, force: bool) -> Result<(), Status> {
-        let scope = self.scope();
+        let of = self.of.clone();
+        let scope = self.scope(&of);
         let request = Apply {
             manager,
             force,
@@ -47,7 +48,8 @@ impl Shared {
     }
 
     fn record(&mut self, writer: Writer<'_>, new: &mut Value) {
-        let scope = self.scope();
+        let of = self.of.clone();
+        let scope = self.scope(&of);
         let owners = record(writer, &scope, self.value.as_ref(), new);
         if let Some(owners) = owners {
             new["metadata"][MANAGED] = serde_json::from_str(&owners).unwrap();

@@ -10,15 +10,15 @@ use super::*;
 
 /// Applies a strategic merge patch.
 fn merged(kind: Kind, object: Value, patch: Value) -> Result<Value, PatchError> {
-    apply(Dialect::Strategic, kind, object, patch)
+    apply(Dialect::Strategic, kind.schema(), object, patch)
 }
 
 fn json_patch(object: Value, patch: Value) -> Result<Value, PatchError> {
-    apply(Dialect::Json, Kind::ConfigMap, object, patch)
+    apply(Dialect::Json, Kind::ConfigMap.schema(), object, patch)
 }
 
 fn merge_patch(object: Value, patch: Value) -> Result<Value, PatchError> {
-    apply(Dialect::Merge, Kind::ConfigMap, object, patch)
+    apply(Dialect::Merge, Kind::ConfigMap.schema(), object, patch)
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub(crate) fn delete(
         stamp: Stamp::draw(stamper),
         user: USER,
         writer: crate::ownership::Writer::Skiff,
+        custom: None,
     };
     match admit::delete(object, &options, &request) {
         Ok(Deletion::Now) => Some(Write::remove(object)),

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use skiff_api::{Key, Object, Owner, Scope, Uid};
 
 use super::deletion::{self, Haste};
-use super::{Controller, Plan, owner_key};
+use super::{Controller, Plan};
 use crate::admit::{self, Propagation};
 use crate::apply::Change;
 use crate::command::Write;
@@ -54,7 +54,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
             .meta()
             .owners
             .iter()
-            .filter_map(|owner| owner_key(object, owner));
+            .filter_map(|owner| state.owner_key(object, owner));
         keys.extend(owners.filter(|key| state.get(key).is_some_and(|o| waits(o).is_some())));
     }
     keys
@@ -114,7 +114,7 @@ enum Standing {
 }
 
 fn standing(state: &State, object: &Object, owner: &Owner) -> Standing {
-    let Some(key) = owner_key(object, owner) else {
+    let Some(key) = state.owner_key(object, owner) else {
         return Standing::Solid;
     };
     let unreachable =

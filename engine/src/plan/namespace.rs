@@ -70,7 +70,8 @@ fn give_account(state: &State, namespace: &str, stamper: &mut Stamper, plan: &mu
 }
 
 fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, plan: &mut Plan) {
-    let kinds = Kind::all().filter(|kind| kind.info().scope == Scope::Namespaced);
+    let kinds = state.kinds();
+    let kinds = kinds.filter(|kind| kind.info().scope == Scope::Namespaced);
     let mut content = kinds
         .flat_map(|kind| state.list(kind, Some(&namespace.key().name)))
         .peekable();

@@ -28,6 +28,7 @@ pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<
         stamp,
         user: "simulated",
         writer: Writer::Skiff,
+        custom: None,
     };
     match call {
         Call::Create(kind, value) => create(*kind, value.clone(), &request),
@@ -43,7 +44,7 @@ pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<
             } else {
                 Dialect::Merge
             };
-            let value = patch::apply(dialect, key.kind, old.to_value(), patch.clone())?;
+            let value = patch::apply(dialect, key.kind.schema(), old.to_value(), patch.clone())?;
             let new = if *status {
                 admit::update_status(old, value, &request)?
             } else {

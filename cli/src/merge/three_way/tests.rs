@@ -11,7 +11,7 @@ fn applied(original: &Value, modified: &Value, current: &Value) -> Value {
     let pod = |spec: &Value| json!({"spec": spec});
     let (original, modified, current) = (pod(original), pod(modified), pod(current));
     let patch = patch(Kind::Pod.schema(), Some(&original), &modified, &current);
-    let mut after = apply(Dialect::Strategic, Kind::Pod, current, patch).unwrap();
+    let mut after = apply(Dialect::Strategic, Kind::Pod.schema(), current, patch).unwrap();
     after["spec"].take()
 }
 
@@ -118,7 +118,12 @@ fn a_deployment_can_change_to_recreate() {
         &wanted,
         &filled_in,
     );
-    let after = apply(Dialect::Strategic, Kind::Deployment, filled_in, patch);
+    let after = apply(
+        Dialect::Strategic,
+        Kind::Deployment.schema(),
+        filled_in,
+        patch,
+    );
     assert_eq!(after, Ok(wanted));
 }
 
@@ -132,7 +137,7 @@ fn finalizers_of_others_stay() {
         &with(&["mine/a", "mine/new"]),
         &current,
     );
-    let after = apply(Dialect::Strategic, Kind::ConfigMap, current, patch).unwrap();
+    let after = apply(Dialect::Strategic, Kind::ConfigMap.schema(), current, patch).unwrap();
     let mut names: Vec<Value> = after["metadata"]["finalizers"].as_array().unwrap().clone();
     names.sort_by_key(Value::to_string);
     assert_eq!(names, ["mine/a", "mine/new", "theirs/b"]);

@@ -2,8 +2,8 @@
 //! that merge (`x-kubernetes-…`). Made anew for each request, and without descriptions.
 
 use serde_json::{Map, Value, json};
-use skiff_api::Kind;
 use skiff_api::schema::{Field, ListKind, Merge, Node, Type};
+use skiff_api::{Kind, Resource};
 
 /// The two versions of OpenAPI that clients ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,22 +33,30 @@ impl Edition {
 /// The types of some kinds and all types that they are made of, by name.
 pub(super) fn definitions(
     edition: Edition,
-    kinds: impl Iterator<Item = Kind>,
+    kinds: impl Iterator<Item = Resource>,
 ) -> Map<String, Value> {
     let mut types = Types {
         edition,
         found: Map::new(),
     };
-    for kind in kinds {
-        let Node::Object(object) = kind.schema().node() else {
-            continue;
+    for of in kinds {
+        let info = of.kind().info();
+        let name = match (of.custom(), of.schema().node()) {
+            (Some(custom), _) => {
+                let reversed: Vec<&str> = info.group.rsplit('.').collect();
+                let name = format!("{}.{}.{}", reversed.join("."), of.version(), info.name);
+                types.refer(&name, |types| types.custom(&custom.structure.schema));
+                name
+            }
+            (None, Node::Object(object)) => {
+                let name = full_name(&object.name);
+                types.refer(&name, |types| types.object(of.schema()));
+                name
+            }
+            (None, _) => continue,
         };
-        types.refer(&full_name(&object.name), |types| {
-            types.object(kind.schema())
-        });
-        let info = kind.info();
-        let own = json!({"group": info.group, "version": info.version, "kind": info.name});
-        if let Some(Value::Object(found)) = types.found.get_mut(&full_name(&object.name)) {
+        let own = json!({"group": info.group, "version": of.version(), "kind": info.name});
+        if let Some(Value::Object(found)) = types.found.get_mut(&name) {
             found.insert("x-kubernetes-group-version-kind".to_owned(), json!([own]));
         }
     }
@@ -127,6 +135,23 @@ impl Types {
         }
     }
 
+    /// A custom resource: its schema as its definition has it, with what every object has.
+    fn custom(&mut self, schema: &Value) -> Value {
+        let mut whole = schema.clone();
+        let common = Kind::ConfigMap.schema();
+        for name in ["apiVersion", "kind", "metadata"] {
+            let described = common.field(name).map(|(_, of)| self.describe(of));
+            let fields = whole.as_object_mut().map(|whole| {
+                let fields = whole.entry("properties").or_insert_with(|| json!({}));
+                fields.as_object_mut()
+            });
+            if let (Some(Some(fields)), Some(described)) = (fields, described) {
+                fields.insert(name.to_owned(), described);
+            }
+        }
+        whole
+    }
+
     /// An object with its fields.
     fn object(&mut self, of: Type<'_>) -> Value {
         let fields = of.fields().iter();
@@ -180,7 +205,7 @@ mod tests {
 
     #[test]
     fn types_carry_what_clients_merge_by() {
-        let types = definitions(Edition::Three, [Kind::Deployment].into_iter());
+        let types = definitions(Edition::Three, [Kind::Deployment.into()].into_iter());
         let spec = &types["io.k8s.api.apps.v1.DeploymentSpec"];
         assert_eq!(spec["required"], json!(["selector", "template"]));
         let strategy = "#/components/schemas/io.k8s.api.apps.v1.DeploymentStrategy";
@@ -211,7 +236,7 @@ mod tests {
             }
         }
         for edition in [Edition::Two, Edition::Three] {
-            let found = definitions(edition, Kind::all());
+            let found = definitions(edition, Kind::all().map(Resource::from));
             found.values().for_each(|value| check(value, &found));
             for kind in Kind::all() {
                 let own = json!([{"group": kind.info().group, "version": kind.info().version, "kind": kind.info().name}]);

@@ -41,15 +41,13 @@ pub(super) fn document(definitions: &Map<String, Value>) -> Vec<u8> {
     let info = Message::default()
         .text(INFO_TITLE, "Kubernetes")
         .text(INFO_VERSION, "v1.33.0");
-    let paths = Kind::all()
-        .map(Kind::info)
-        .fold(Message::default(), |paths, info| {
-            let name = format!("{}/{{name}}", collection_path(info));
-            let path = Message::default()
-                .text(NAMED_NAME, &name)
-                .message(NAMED_VALUE, &path(info));
-            paths.message(PATHS_PATH, &path)
-        });
+    let paths = Kind::all().fold(Message::default(), |paths, kind| {
+        let name = format!("{}/{{name}}", collection_path(&kind.into()));
+        let path = Message::default()
+            .text(NAMED_NAME, &name)
+            .message(NAMED_VALUE, &path(kind.info()));
+        paths.message(PATHS_PATH, &path)
+    });
     Message::default()
         .text(DOCUMENT_SWAGGER, "2.0")
         .message(DOCUMENT_INFO, &info)

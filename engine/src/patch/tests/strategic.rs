@@ -363,6 +363,6 @@ fn a_services_ports_are_merged_by_number_and_its_other_lists_are_one_value() {
     let expected = json!({"metadata": {"name": "s"}, "spec": {"externalIPs": ["192.0.2.2"],
         "ports": [{"port": 80, "nodePort": 30080, "targetPort": 8080}]},
         "status": {"loadBalancer": {"ingress": [{"hostname": "a"}]}}});
-    let merged = apply(Dialect::Strategic, Kind::Service, service, patch).unwrap();
+    let merged = apply(Dialect::Strategic, Kind::Service.schema(), service, patch).unwrap();
     assert_eq!(merged, expected);
 }

@@ -38,6 +38,7 @@ fn ask(world: &mut World, key: &Key, propagation: Propagation) {
         stamp,
         user: "user",
         writer: crate::ownership::Writer::Skiff,
+        custom: None,
     };
     let write = match delete(&old, &options, &request).unwrap() {
         Deletion::Now => Write::remove(&old),

@@ -173,7 +173,7 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
                 message: "Taint manager: deleting due to NoExecute taint",
             };
             condition::set(&mut value["status"], &target, stamper.at());
-            Write::replace(pod, whole(value))
+            Write::replace(pod, whole(pod.kind(), value))
         }
         removal @ Write::Delete { .. } => removal,
     });

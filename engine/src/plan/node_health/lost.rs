@@ -81,5 +81,5 @@ fn mark(pod: &Object, node: &str, gives_up: bool, now: Millis) -> Option<Write> 
         status["message"] =
             format!("Node {node} which was running pod {name} is unresponsive").into();
     }
-    Some(Write::replace(pod, whole(value)))
+    Some(Write::replace(pod, whole(pod.kind(), value)))
 }

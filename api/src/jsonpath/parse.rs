@@ -2,11 +2,13 @@
 
 use serde_json::Value;
 
-use super::{Part, Path, Step};
-use crate::error::CliError;
+use super::{Part, Path, PathError, Step};
 
-pub(super) fn template(text: &str) -> Result<Vec<Part>, CliError> {
-    let refuse = |why: &str| CliError::Usage(format!("jsonpath {text:?}: {why}"));
+pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
+    let refuse = |why: &str| PathError {
+        text: text.to_owned(),
+        why: why.to_owned(),
+    };
     // The innermost open list of parts is the last; each but the first belongs to a range.
     let mut open: Vec<(Path, Vec<Part>)> = vec![(Path::default(), Vec::new())];
     let bare = !text.contains('{');

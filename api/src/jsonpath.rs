@@ -5,11 +5,19 @@ mod parse;
 
 use serde_json::Value;
 
-use crate::error::CliError;
+/// What a text is not, or what of JSONPath it asks for that is not supported.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("jsonpath {text:?}: {why}")]
+pub struct PathError {
+    /// The text.
+    pub text: String,
+    /// What is wrong with it.
+    pub why: String,
+}
 
 /// A template: texts, and paths in braces.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Template(Vec<Part>);
+pub struct Template(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
@@ -20,7 +28,7 @@ enum Part {
 
 /// Steps from a value to others.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Path(Vec<Step>);
+pub struct Path(Vec<Step>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
@@ -37,29 +45,42 @@ enum Step {
 
 impl Template {
     /// Reads a template. As in kubectl, the braces around a single path may be left out.
-    pub(crate) fn parse(text: &str) -> Result<Self, CliError> {
+    ///
+    /// # Errors
+    /// [`PathError`] for what is none, or is not supported.
+    pub fn parse(text: &str) -> Result<Self, PathError> {
         parse::template(text).map(Self)
     }
 
-    /// Fills it in. A field that does not exist is an error in no list, and nothing in one.
-    pub(crate) fn render(&self, value: &Value) -> Result<String, CliError> {
+    /// Fills it in. A field that does not exist leaves nothing.
+    #[must_use]
+    pub fn render(&self, value: &Value) -> String {
         let mut out = String::new();
-        render(&self.0, value, &mut out)?;
-        Ok(out)
+        render(&self.0, value, &mut out);
+        out
     }
 }
 
 impl Path {
     /// Reads one path: `{.status.phase}` or `.status.phase`.
-    pub(crate) fn parse(text: &str) -> Result<Self, CliError> {
+    ///
+    /// # Errors
+    /// [`PathError`] for what is none, or is not supported.
+    pub fn parse(text: &str) -> Result<Self, PathError> {
         match parse::template(text)?.as_slice() {
             [Part::Path(path)] => Ok(path.clone()),
-            _ => Err(CliError::Usage(format!("{text:?} is not one path"))),
+            _ => Err(PathError {
+                text: text.to_owned(),
+                why: "it is not one path".to_owned(),
+            }),
         }
     }
 
     /// As [`Path::parse`], also without the dot in front: `metadata.name`.
-    pub(crate) fn parse_relaxed(text: &str) -> Result<Self, CliError> {
+    ///
+    /// # Errors
+    /// As for [`Path::parse`].
+    pub fn parse_relaxed(text: &str) -> Result<Self, PathError> {
         let bare = text.trim_start_matches('{').trim_end_matches('}');
         match bare.starts_with(['.', '[', '$', '@']) {
             true => Self::parse(text),
@@ -68,7 +89,8 @@ impl Path {
     }
 
     /// The values that it leads to.
-    pub(crate) fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
+    #[must_use]
+    pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         let mut found = vec![value];
         for step in &self.0 {
             found = found
@@ -124,7 +146,7 @@ fn same(found: &Value, wanted: &Value) -> bool {
     found == wanted || shown(found) == shown(wanted)
 }
 
-fn render(parts: &[Part], value: &Value, out: &mut String) -> Result<(), CliError> {
+fn render(parts: &[Part], value: &Value, out: &mut String) {
     for part in parts {
         match part {
             Part::Text(text) => out.push_str(text),
@@ -134,16 +156,16 @@ fn render(parts: &[Part], value: &Value, out: &mut String) -> Result<(), CliErro
             }
             Part::Range(path, inner) => {
                 for item in path.find(value) {
-                    render(inner, item, out)?;
+                    render(inner, item, out);
                 }
             }
         }
     }
-    Ok(())
 }
 
 /// Texts bare, all else as JSON.
-pub(crate) fn shown(value: &Value) -> String {
+#[must_use]
+pub fn shown(value: &Value) -> String {
     match value.as_str() {
         Some(text) => text.to_owned(),
         None if value.is_null() => String::new(),
@@ -164,9 +186,10 @@ mod tests {
             "status": {"conditions": [{"type": "Ready", "status": "True"},
                 {"type": "Old", "status": "False"}]},
         });
-        Template::parse(template)
-            .and_then(|template| template.render(&value))
-            .unwrap_or_else(|error| error.to_string())
+        match Template::parse(template) {
+            Ok(template) => template.render(&value),
+            Err(error) => error.to_string(),
+        }
     }
 
     #[test]

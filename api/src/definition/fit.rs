@@ -1,0 +1,202 @@
+//! Brings a custom resource into the form of its schema: fields that it does not know are dropped, those that it has a
+//! default for are filled in. Whether the values are right is for the admission.
+
+use serde_json::{Map, Value};
+
+use super::Structure;
+use crate::schema::{Place, WrongType, kubernetes};
+
+/// Fields that every object has, whatever a schema says of them.
+const COMMON: [&str; 3] = ["apiVersion", "kind", "metadata"];
+const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
+
+impl Structure {
+    /// Drops the fields of an object that the schema does not know, and returns their paths.
+    ///
+    /// # Errors
+    /// [`WrongType`] if the object's metadata are not what those of any object are.
+    pub fn prune(&self, object: &mut Value) -> Result<Vec<String>, WrongType> {
+        let mut unknown = Vec::new();
+        let of = kubernetes("meta.v1.ObjectMeta");
+        if let (Some(of), Some(metadata)) = (of, object.get_mut("metadata")) {
+            let found = of.conform(metadata)?;
+            unknown.extend(found.into_iter().map(|path| format!("metadata.{path}")));
+        }
+        prune(&self.schema, object, Place::Root, true, &mut unknown);
+        Ok(unknown)
+    }
+
+    /// Fills in the schema's defaults, and drops fields that are null and may not be.
+    pub fn complete(&self, object: &mut Value) {
+        complete(&self.schema, object, true);
+    }
+}
+
+fn is_set(schema: &Value, mark: &str) -> bool {
+    schema.get(mark) == Some(&Value::Bool(true))
+}
+
+/// The schema of a field.
+fn below<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
+    let own = schema.get("properties").and_then(|all| all.get(name));
+    own.or_else(|| {
+        schema
+            .get("additionalProperties")
+            .filter(|one| one.is_object())
+    })
+}
+
+fn prune(
+    schema: &Value,
+    value: &mut Value,
+    place: Place<'_>,
+    is_whole: bool,
+    unknown: &mut Vec<String>,
+) {
+    let keeps_all = is_set(schema, PRESERVES) || is_set(schema, "additionalProperties");
+    match value {
+        Value::Object(fields) => fields.retain(|name, value| {
+            let place = Place::Field(&place, name);
+            if is_whole && COMMON.contains(&name.as_str()) {
+                return true;
+            }
+            let Some(schema) = below(schema, name) else {
+                if !keeps_all {
+                    unknown.push(place.to_string());
+                }
+                return keeps_all;
+            };
+            let is_whole = is_set(schema, "x-kubernetes-embedded-resource");
+            prune(schema, value, place, is_whole, unknown);
+            true
+        }),
+        Value::Array(items) => {
+            let Some(schema) = schema.get("items") else {
+                return;
+            };
+            let is_whole = is_set(schema, "x-kubernetes-embedded-resource");
+            for (index, item) in items.iter_mut().enumerate() {
+                prune(schema, item, Place::Item(&place, index), is_whole, unknown);
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+fn complete(schema: &Value, value: &mut Value, is_whole: bool) {
+    match value {
+        Value::Object(fields) => {
+            let none = Map::new();
+            let known = schema.get("properties").and_then(Value::as_object);
+            for (name, schema) in known.unwrap_or(&none) {
+                let is_open = fields.get(name).is_none_or(|value| must_go(schema, value));
+                if let (true, Some(default)) = (is_open, schema.get("default")) {
+                    fields.insert(name.clone(), default.clone());
+                }
+            }
+            fields.retain(|name, value| {
+                let schema =
+                    below(schema, name).filter(|_| !is_whole || !COMMON.contains(&name.as_str()));
+                let Some(schema) = schema else {
+                    return true;
+                };
+                complete(
+                    schema,
+                    value,
+                    is_set(schema, "x-kubernetes-embedded-resource"),
+                );
+                !must_go(schema, value)
+            });
+        }
+        Value::Array(items) => {
+            let Some(schema) = schema.get("items") else {
+                return;
+            };
+            for item in items {
+                if let (true, Some(default)) = (must_go(schema, item), schema.get("default")) {
+                    *item = default.clone();
+                }
+                complete(
+                    schema,
+                    item,
+                    is_set(schema, "x-kubernetes-embedded-resource"),
+                );
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// Whether a value is null where that is no value.
+fn must_go(schema: &Value, value: &Value) -> bool {
+    value.is_null() && !is_set(schema, "nullable")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn structure() -> Structure {
+        Structure::new(
+            json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {
+            "size": {"type": "integer", "default": 3},
+            "colour": {"type": "string", "nullable": true},
+            "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true,
+                "properties": {"known": {"type": "object", "properties": {"a": {"type": "string"}}}}},
+            "labels": {"type": "object", "additionalProperties": {"type": "string"}},
+            "hosts": {"type": "array", "items": {"type": "object", "properties": {
+                "port": {"type": "integer", "default": 80}}}},
+            "template": {"type": "object", "x-kubernetes-embedded-resource": true,
+                "x-kubernetes-preserve-unknown-fields": true}}}}}),
+        )
+    }
+
+    #[test]
+    fn unknown_fields_go_but_where_they_may_stay() {
+        let mut value = json!({"apiVersion": "e.com/v1", "kind": "W", "metadata": {"name": "w", "odd": 1},
+            "spec": {"odd": 1, "free": {"any": [1], "known": {"a": "b", "odd": 1}}, "labels": {"a": "b"},
+                "hosts": [{"port": 1, "odd": 1}], "template": {"kind": "Pod", "spec": {"x": 1}}},
+            "odd": {}});
+        let unknown = structure().prune(&mut value).unwrap();
+        let expected = [
+            "metadata.odd",
+            "odd",
+            "spec.free.known.odd",
+            "spec.hosts[0].odd",
+            "spec.odd",
+        ];
+        assert_eq!(unknown, expected);
+        assert_eq!(
+            value["spec"]["free"],
+            json!({"any": [1], "known": {"a": "b"}})
+        );
+        assert_eq!(
+            value["spec"]["template"],
+            json!({"kind": "Pod", "spec": {"x": 1}})
+        );
+        assert_eq!(structure().prune(&mut value), Ok(vec![]));
+        let wrong = structure().prune(&mut json!({"metadata": {"labels": 3}}));
+        assert!(wrong.is_err(), "{wrong:?}");
+    }
+
+    #[test]
+    fn defaults_are_filled_in_and_nulls_that_may_not_be_go() {
+        let cases = [
+            (json!({}), json!({})),
+            (json!({"spec": {}}), json!({"spec": {"size": 3}})),
+            (
+                json!({"spec": {"size": null, "colour": null, "free": null, "hosts": [{}, {"port": 1}]}}),
+                json!({"spec": {"size": 3, "colour": null, "hosts": [{"port": 80}, {"port": 1}]}}),
+            ),
+            (json!({"spec": {"size": 0}}), json!({"spec": {"size": 0}})),
+        ];
+        for (mut value, expected) in cases {
+            for _ in 0..2 {
+                structure().complete(&mut value);
+                assert_eq!(value, expected);
+            }
+        }
+    }
+}

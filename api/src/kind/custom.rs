@@ -1,0 +1,198 @@
+//! Kinds that are in no table, since users define them. Each is there from when it is first named until the end of
+//! the process. Servers tell them apart by the words that never change; clients add what discovery tells.
+
+use std::sync::{PoisonError, RwLock};
+
+use super::{Kind, KindInfo, Scope, Subresource, TABLE};
+
+/// The format of the servers' log that custom kinds came with.
+const SINCE: u16 = 6;
+
+/// In the order of their numbers, which go on where the table ends. They are never freed: there are as many as
+/// different kinds were defined.
+static KINDS: RwLock<Vec<&'static KindInfo>> = RwLock::new(Vec::new());
+
+/// The words of a custom kind. The fields are those of [`KindInfo`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "see KindInfo")]
+pub struct CustomKind<'a> {
+    pub group: &'a str,
+    pub plural: &'a str,
+    pub name: &'a str,
+    pub scope: Scope,
+    /// Empty on servers.
+    pub version: &'a str,
+    pub singular: &'a str,
+    pub short_names: &'a [&'a str],
+    pub categories: &'a [&'a str],
+    pub subresources: &'a [Subresource],
+}
+
+impl<'a> CustomKind<'a> {
+    /// The kind as servers know it.
+    #[must_use]
+    pub const fn new(group: &'a str, plural: &'a str, name: &'a str, scope: Scope) -> Self {
+        Self {
+            group,
+            plural,
+            name,
+            scope,
+            version: "",
+            singular: "",
+            short_names: &[],
+            categories: &[],
+            subresources: &[],
+        }
+    }
+
+    fn is(&self, info: &KindInfo) -> bool {
+        let own = (self.group, self.plural, self.name, self.scope, self.version);
+        own == (info.group, info.plural, info.name, info.scope, info.version)
+    }
+
+    fn keep(&self, kind: Kind) -> &'static KindInfo {
+        Box::leak(Box::new(KindInfo {
+            kind,
+            since: SINCE,
+            group: kept(self.group),
+            version: kept(self.version),
+            name: kept(self.name),
+            plural: kept(self.plural),
+            singular: kept(self.singular),
+            short_names: kept_all(self.short_names),
+            scope: self.scope,
+            categories: kept_all(self.categories),
+            subresources: Box::leak(self.subresources.into()),
+        }))
+    }
+}
+
+fn kept(text: &str) -> &'static str {
+    Box::leak(text.into())
+}
+
+fn kept_all(texts: &[&str]) -> &'static [&'static str] {
+    Box::leak(texts.iter().copied().map(kept).collect())
+}
+
+impl Kind {
+    /// The custom kind of these words: the same one for the same words. `None` if there are more than numbers for
+    /// them, some 65,000.
+    #[must_use]
+    pub fn custom(words: &CustomKind<'_>) -> Option<Self> {
+        let known = |kinds: &[&'static KindInfo]| {
+            let found = kinds.iter().find(|info| words.is(info));
+            found.map(|info| info.kind)
+        };
+        let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(kind) = known(&kinds) {
+            return Some(kind);
+        }
+        drop(kinds);
+        let mut kinds = KINDS.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(kind) = known(&kinds) {
+            return Some(kind);
+        }
+        let kind = Self(u16::try_from(TABLE.len() + kinds.len()).ok()?);
+        kinds.push(words.keep(kind));
+        Some(kind)
+    }
+
+    /// Whether users have defined the kind.
+    #[must_use]
+    pub fn is_custom(self) -> bool {
+        usize::from(self.0) >= TABLE.len()
+    }
+
+    /// How stored commands and objects name the kind: `Pod`, `example.com/widgets/Widget/Namespaced`.
+    #[must_use]
+    pub fn stored_name(self) -> String {
+        let info = self.info();
+        if !self.is_custom() {
+            return info.name.to_owned();
+        }
+        let scope = info.scope.word();
+        format!("{}/{}/{}/{scope}", info.group, info.plural, info.name)
+    }
+
+    /// Finds the kind of a [`Kind::stored_name`].
+    #[must_use]
+    pub fn by_stored_name(name: &str) -> Option<Self> {
+        if !name.contains('/') {
+            return Self::by_name(name);
+        }
+        let mut words = name.split('/');
+        let [group, plural, kind, scope] = std::array::from_fn(|_| words.next().unwrap_or(""));
+        let scopes = [Scope::Cluster, Scope::Namespaced];
+        let scope = scopes.into_iter().find(|known| known.word() == scope)?;
+        let is_whole = words.next().is_none() && !plural.is_empty() && !kind.is_empty();
+        is_whole
+            .then(|| Self::custom(&CustomKind::new(group, plural, kind, scope)))
+            .flatten()
+    }
+}
+
+/// What is known of a custom kind.
+#[expect(
+    clippy::expect_used,
+    reason = "a kind gets its number when its words are kept"
+)]
+pub(super) fn info(kind: Kind) -> &'static KindInfo {
+    let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
+    let place = usize::from(kind.0).checked_sub(TABLE.len());
+    place
+        .and_then(|place| kinds.get(place).copied())
+        .expect("a custom kind has words")
+}
+
+/// Finds a kind that this process knows by discovery, as clients do.
+pub(super) fn discovered(is_it: impl Fn(&KindInfo) -> bool) -> Option<Kind> {
+    let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
+    let mut discovered = kinds.iter().filter(|info| !info.version.is_empty());
+    discovered.find(|info| is_it(info)).map(|info| info.kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_custom_kind_is_the_same_for_the_same_words() {
+        let words = CustomKind::new("kind.test", "gears", "Gear", Scope::Namespaced);
+        let gear = Kind::custom(&words).unwrap();
+        assert!(gear.is_custom() && !Kind::Pod.is_custom());
+        assert_eq!(gear.stored_name(), "kind.test/gears/Gear/Namespaced");
+        for kind in [gear, Kind::Pod] {
+            assert_eq!(Kind::by_stored_name(&kind.stored_name()), Some(kind));
+        }
+        let wide = CustomKind {
+            scope: Scope::Cluster,
+            ..words
+        };
+        assert_ne!(Kind::custom(&wide), Some(gear));
+        assert_eq!(gear.info().qualified(), "gears.kind.test");
+        for wrong in ["Gear", "a/b/C", "a/b/C/Everywhere", "a/b/C/Cluster/d"] {
+            assert_eq!(Kind::by_stored_name(wrong), None, "{wrong}");
+        }
+    }
+
+    #[test]
+    fn clients_find_what_they_have_discovered() {
+        let words = CustomKind::new("found.test", "cogs", "Cog", Scope::Namespaced);
+        let known = Kind::custom(&words).unwrap();
+        assert_eq!(Kind::by_alias("cogs"), None);
+        let found = CustomKind {
+            version: "v1",
+            singular: "cog",
+            short_names: &["cg"],
+            ..words
+        };
+        let found = Kind::custom(&found).unwrap();
+        assert_ne!(known, found);
+        for alias in ["cogs", "Cog", "cg", "cogs.found.test", "cogs.v1.found.test"] {
+            assert_eq!(Kind::by_alias(alias), Some(found), "{alias}");
+        }
+        assert_eq!(Kind::find("found.test/v1", "Cog"), Some(found));
+        assert_eq!(Kind::find("found.test/v2", "Cog"), None);
+    }
+}

@@ -1,0 +1,91 @@
+//! Kinds that users have defined: what the server tells of them, and what definitions say that are applied
+//! together with their objects. Known for the rest of the process.
+
+use serde_json::Value;
+use skiff_api::definition::Definition;
+use skiff_api::json::{flag, items, text};
+use skiff_api::{CustomKind, Kind, Scope, Subresource};
+use skiff_client::{ClientError, Request};
+
+use crate::connect::Cluster;
+
+/// All groups with their versions and kinds in one answer.
+const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+
+/// Asks the server for its kinds; whether there are custom ones among them.
+///
+/// # Errors
+/// If the server does not answer.
+pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
+    let request = Request::get("/apis").accept(AGGREGATED);
+    let groups: Value = cluster.client.json(request).await?;
+    let mut is_found = false;
+    for group in items(&groups, "/items") {
+        let name = text(group, "/metadata/name");
+        // The first version is the one to prefer.
+        for version in items(group, "/versions") {
+            for resource in items(version, "/resources") {
+                is_found |= learn(name, text(version, "/version"), resource);
+            }
+        }
+    }
+    Ok(is_found)
+}
+
+/// Whether a kind is a custom one, which is then known.
+fn learn(group: &str, version: &str, resource: &Value) -> bool {
+    let name = text(resource, "/responseKind/kind");
+    let words = |pointer| -> Vec<&str> {
+        let words = items(resource, pointer).iter();
+        words.filter_map(Value::as_str).collect()
+    };
+    if Kind::in_group(group, name).is_some() || !group.contains('.') {
+        return false;
+    }
+    let parts = items(resource, "/subresources").iter();
+    let parts = parts.filter_map(|part| match text(part, "/subresource") {
+        "status" => Some(Subresource::Status),
+        "scale" => Some(Subresource::Scale),
+        _ => None,
+    });
+    let known = Kind::custom(&CustomKind {
+        group,
+        version,
+        name,
+        plural: text(resource, "/resource"),
+        scope: scope(text(resource, "/scope")),
+        singular: text(resource, "/singularResource"),
+        short_names: &words("/shortNames"),
+        categories: &words("/categories"),
+        subresources: &parts.collect::<Vec<_>>(),
+    });
+    known.is_some()
+}
+
+fn scope(word: &str) -> Scope {
+    match word {
+        "Cluster" => Scope::Cluster,
+        _ => Scope::Namespaced,
+    }
+}
+
+/// Learns the kind that a CustomResourceDefinition of a manifest defines.
+pub(crate) fn defined_by(definition: &Value) {
+    let Some(defined) = Definition::read(definition) else {
+        return;
+    };
+    let versions = items(definition, "/spec/versions").iter();
+    for version in versions.filter(|version| flag(version, "/served")) {
+        // It is known from now on, or the server says what is wrong.
+        let _known = Kind::custom(&CustomKind {
+            version: text(version, "/name"),
+            singular: &defined.names.singular,
+            ..CustomKind::new(
+                text(definition, "/spec/group"),
+                &defined.names.plural,
+                &defined.names.kind,
+                defined.kind.info().scope,
+            )
+        });
+    }
+}

@@ -1,0 +1,218 @@
+//! Kinds that users define, in every verb.
+
+use super::*;
+
+const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+const WIDGETS: &str = "/apis/http.test/v1/namespaces/shop/widgets";
+
+fn definition() -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {
+        "spec": {"type": "object", "required": ["colour"], "properties": {
+            "colour": {"type": "string", "enum": ["red", "blue"]},
+            "size": {"type": "integer", "minimum": 1, "default": 3},
+            "parts": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
+                "items": {"type": "object", "required": ["name"], "properties": {
+                    "name": {"type": "string"}, "weight": {"type": "integer"}}}}}},
+        "status": {"type": "object", "properties": {"size": {"type": "integer"}, "selector": {"type": "string"}}}}}});
+    let version = |name: &str, stored: bool| {
+        json!({"name": name, "served": true, "storage": stored, "schema": schema,
+            "selectableFields": [{"jsonPath": ".spec.colour"}],
+            "additionalPrinterColumns": [{"name": "Colour", "type": "string", "jsonPath": ".spec.colour"},
+                {"name": "Size", "type": "integer", "jsonPath": ".spec.size", "priority": 1}],
+            "subresources": {"status": {}, "scale": {"specReplicasPath": ".spec.size",
+                "statusReplicasPath": ".status.size", "labelSelectorPath": ".status.selector"}}})
+    };
+    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.http.test"},
+        "spec": {"group": "http.test", "scope": "Namespaced",
+            "names": {"plural": "widgets", "kind": "Widget", "shortNames": ["wd"], "categories": ["all"]},
+            "versions": [version("v1beta1", false), version("v1", true)]}})
+}
+
+fn widget(name: &str, spec: Value) -> Value {
+    json!({"apiVersion": "http.test/v1", "kind": "Widget", "metadata": {"name": name}, "spec": spec})
+}
+
+async fn server() -> Server {
+    let server = Server::new().await;
+    server.get(WIDGETS).await.fails(404, "could not find");
+    let defined = server.post(DEFINITIONS, definition()).await.is(201);
+    assert_eq!(defined["status"]["conditions"][1]["type"], "Established");
+    server
+}
+
+fn at(name: &str) -> String {
+    format!("{WIDGETS}/{name}")
+}
+
+#[tokio::test]
+async fn a_custom_resource_is_checked_completed_and_changed() {
+    let server = server().await;
+    let bad = server
+        .post(WIDGETS, widget("a", json!({"colour": "green", "size": 0})))
+        .await;
+    let bad = bad.fails(422, "Widget.http.test \"a\" is invalid");
+    assert_eq!(bad["details"]["causes"].as_array().unwrap().len(), 2);
+    let odd = widget("a", json!({"colour": "red", "odd": 1}));
+    let strict = server
+        .post(&format!("{WIDGETS}?fieldValidation=Strict"), odd.clone())
+        .await;
+    strict.fails(400, "unknown field \\\"spec.odd\\\"");
+    let made = server.post(WIDGETS, odd).await;
+    assert!(
+        made.warnings()[0].contains("unknown field"),
+        "{:?}",
+        made.warnings()
+    );
+    let made = made.is(201);
+    assert_eq!(made["spec"], json!({"colour": "red", "size": 3}));
+    assert_eq!(made["metadata"]["generation"], 1);
+    server
+        .post(WIDGETS, widget("a", json!({"colour": "red"})))
+        .await
+        .fails(409, "widgets.http.test \"a\" already exists");
+    let patch = json!({"spec": {"size": 5}, "status": {"size": 9}});
+    server
+        .patch(&at("a"), "strategic-merge-patch", patch.clone())
+        .await
+        .is(415);
+    let patched = server.patch(&at("a"), "merge-patch", patch).await.is(200);
+    assert_eq!(
+        (&patched["spec"]["size"], patched.get("status")),
+        (&json!(5), None)
+    );
+    assert_eq!(patched["metadata"]["generation"], 2);
+    let status = json!({"status": {"size": 2, "selector": "a=b"}, "spec": {"size": 8}});
+    let status = server
+        .patch(&format!("{}/status", at("a")), "merge-patch", status)
+        .await
+        .is(200);
+    assert_eq!(
+        (&status["status"]["size"], &status["spec"]["size"]),
+        (&json!(2), &json!(5))
+    );
+    assert_eq!(status["metadata"]["generation"], 2);
+    let scale = server
+        .patch(
+            &format!("{}/scale", at("a")),
+            "merge-patch",
+            json!({"spec": {"replicas": 7}}),
+        )
+        .await
+        .is(200);
+    assert_eq!(scale["status"], json!({"replicas": 2, "selector": "a=b"}));
+    assert_eq!(server.get(&at("a")).await.is(200)["spec"]["size"], 7);
+    server.delete(&at("a"), Value::Null).await.is(200);
+    server
+        .get(&at("a"))
+        .await
+        .fails(404, "widgets.http.test \"a\" not found");
+}
+
+#[tokio::test]
+async fn each_version_shows_the_same_objects() {
+    let server = server().await;
+    server
+        .post(WIDGETS, widget("a", json!({"colour": "red"})))
+        .await
+        .is(201);
+    let old = WIDGETS.replace("/v1/", "/v1beta1/");
+    let list = server.get(&old).await.is(200);
+    assert_eq!(
+        (&list["kind"], &list["apiVersion"]),
+        (&json!("WidgetList"), &json!("http.test/v1beta1"))
+    );
+    let mut seen = list["items"][0].clone();
+    assert_eq!(seen["apiVersion"], "http.test/v1beta1");
+    let same = server.put(&format!("{old}/a"), seen.clone()).await.is(200);
+    assert_eq!(same, seen, "what changes nothing writes nothing");
+    seen["spec"]["colour"] = "blue".into();
+    server.put(&format!("{old}/a"), seen).await.is(200);
+    let new = server.get(&at("a")).await.is(200);
+    assert_eq!(
+        (&new["apiVersion"], &new["spec"]["colour"]),
+        (&json!("http.test/v1"), &json!("blue"))
+    );
+}
+
+#[tokio::test]
+async fn fields_of_custom_resources_have_owners() {
+    let server = server().await;
+    let apply = |manager: &str, parts: Value| {
+        let config = widget("a", json!({"colour": "red", "parts": parts}));
+        let path = format!("{}?fieldManager={manager}", at("a"));
+        let mut request = request(Method::PATCH, &path, config.to_string());
+        let media = "application/apply-patch+yaml".parse().unwrap();
+        request.headers_mut().insert("content-type", media);
+        server.send(request)
+    };
+    apply("one", json!([{"name": "x", "weight": 1}]))
+        .await
+        .is(201);
+    let both = apply("two", json!([{"name": "y", "weight": 2}]))
+        .await
+        .is(200);
+    assert_eq!(both["spec"]["parts"].as_array().unwrap().len(), 2);
+    apply("two", json!([{"name": "x", "weight": 2}]))
+        .await
+        .fails(409, "conflict with \"one\"");
+    let less = apply("one", json!([])).await.is(200);
+    assert_eq!(less["spec"]["parts"], json!([{"name": "y", "weight": 2}]));
+}
+
+#[tokio::test]
+async fn custom_kinds_are_found_selected_and_printed() {
+    let server = server().await;
+    for (name, colour) in [("a", "red"), ("b", "blue")] {
+        server
+            .post(WIDGETS, widget(name, json!({"colour": colour})))
+            .await
+            .is(201);
+    }
+    let groups = server.get("/apis").await.is(200);
+    let groups = groups["groups"].as_array().unwrap();
+    let own = groups
+        .iter()
+        .find(|group| group["name"] == "http.test")
+        .unwrap();
+    assert_eq!(own["preferredVersion"]["version"], "v1");
+    let resources = server.get("/apis/http.test/v1").await.is(200);
+    assert_eq!(resources["resources"][0]["shortNames"], json!(["wd"]));
+    assert_eq!(resources["resources"].as_array().unwrap().len(), 3);
+    let blue = server
+        .get(&format!("{WIDGETS}?fieldSelector=spec.colour=blue"))
+        .await
+        .is(200);
+    assert_eq!(blue["items"][0]["metadata"]["name"], "b");
+    server
+        .get(&format!("{WIDGETS}?fieldSelector=spec.size=3"))
+        .await
+        .fails(400, "not supported");
+    let table = server.table(WIDGETS).await.is(200);
+    assert_eq!(table["rows"][0]["cells"], json!(["a", "red", 3]));
+    let document = server.get("/openapi/v3/apis/http.test/v1").await.is(200);
+    let described = &document["components"]["schemas"]["test.http.v1.Widget"];
+    assert_eq!(
+        described["properties"]["spec"]["properties"]["size"]["minimum"],
+        1
+    );
+}
+
+#[tokio::test]
+async fn a_definition_waits_for_its_objects() {
+    let server = server().await;
+    server
+        .post(WIDGETS, widget("a", json!({"colour": "red"})))
+        .await
+        .is(201);
+    let path = format!("{DEFINITIONS}/widgets.http.test");
+    let marked = server.delete(&path, Value::Null).await.is(200);
+    assert!(marked["metadata"]["deletionTimestamp"].is_string());
+    server
+        .post(WIDGETS, widget("b", json!({"colour": "red"})))
+        .await
+        .fails(405, "terminating");
+    let freed = json!({"metadata": {"finalizers": []}});
+    server.patch(&path, "merge-patch", freed).await.is(200);
+    server.get(&path).await.is(200);
+}

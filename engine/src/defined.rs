@@ -1,0 +1,53 @@
+//! Which kinds there are: those of the table, and those that the state's CustomResourceDefinitions define.
+
+use skiff_api::{Key, Kind, Object, Owner, Resource};
+
+use crate::state::State;
+
+/// The key of the CustomResourceDefinition of a custom kind.
+pub(crate) fn definition_key(kind: Kind) -> Key {
+    Key::cluster(Kind::CustomResourceDefinition, &kind.info().qualified())
+}
+
+impl State {
+    /// The kind that a path of the API names, in the version that it names.
+    #[must_use]
+    pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<Resource> {
+        if let Some(kind) = Kind::by_path(group, version, plural) {
+            return Some(kind.into());
+        }
+        let name = format!("{plural}.{group}");
+        let definition = self.get(&Key::cluster(Kind::CustomResourceDefinition, &name))?;
+        let mut versions = Resource::defined_by(definition);
+        versions.find(|resource| resource.version() == version)
+    }
+
+    /// Every kind in each of its versions.
+    pub fn resources(&self) -> impl Iterator<Item = Resource> {
+        let defined = self.list(Kind::CustomResourceDefinition, None);
+        let own = Kind::all().map(Resource::from);
+        own.chain(defined.flat_map(Resource::defined_by))
+    }
+
+    /// Every kind of which there may be objects.
+    pub fn kinds(&self) -> impl Iterator<Item = Kind> {
+        Kind::all().chain(self.defined_kinds())
+    }
+
+    fn defined_kinds(&self) -> impl Iterator<Item = Kind> {
+        let definitions = self.list(Kind::CustomResourceDefinition, None);
+        definitions.filter_map(|object| Some(object.definition()?.kind))
+    }
+
+    /// The key of an owner of `object`; `None` if it is of a kind that is not served.
+    pub(crate) fn owner_key(&self, object: &Object, owner: &Owner) -> Option<Key> {
+        let kind = owner.served_kind().or_else(|| {
+            let mut kinds = self.defined_kinds().map(Kind::info);
+            let is_it = |info: &&skiff_api::KindInfo| {
+                (info.group, info.name) == (&*owner.group, &*owner.kind)
+            };
+            Some(kinds.find(is_it)?.kind)
+        })?;
+        Some(Key::new(kind, &object.key().namespace, &owner.name))
+    }
+}

@@ -1,0 +1,123 @@
+//! Removes what a CustomResourceDefinition has defined when that is deleted: the definition goes last.
+
+use skiff_api::{Key, Kind};
+
+use super::deletion::{self, Haste};
+use super::{Controller, Plan, all};
+use crate::admit;
+use crate::apply::Change;
+use crate::command::Write;
+use crate::defined::definition_key;
+use crate::draft::Draft;
+use crate::kinds::CLEANUP;
+use crate::stamp::Stamper;
+use crate::state::State;
+
+/// Objects deleted by one command; the next pass does the rest.
+const BURST: usize = 500;
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "definition",
+    wakes,
+    resync: |state| all(state, Kind::CustomResourceDefinition),
+    plan,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let key = change.key();
+    let definition = if key.kind.is_custom() {
+        definition_key(key.kind)
+    } else {
+        key.clone()
+    };
+    let is_ending = state
+        .get(&definition)
+        .is_some_and(|object| object.meta().deletion.is_some());
+    let concerns = definition.kind == Kind::CustomResourceDefinition && is_ending;
+    concerns.then_some(definition).into_iter().collect()
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    let ending = state
+        .get(key)
+        .filter(|object| object.meta().deletion.is_some());
+    let Some(definition) = ending else {
+        return plan;
+    };
+    let kind = definition.definition().map(|defined| defined.kind);
+    let mut objects = kind
+        .into_iter()
+        .flat_map(|kind| state.list(kind, None))
+        .peekable();
+    if objects.peek().is_some() {
+        let deletions = objects
+            .filter_map(|object| deletion::delete(state, object, Haste::Graceful, None, stamper));
+        plan.writes.extend(deletions.take(BURST));
+        plan.again_if_written(stamper.at());
+        return plan;
+    }
+    let mut draft = Draft::of(definition);
+    draft.retain("finalizers", |finalizer| finalizer != CLEANUP);
+    if admit::is_gone(&draft.clone().object()) {
+        plan.writes.push(Write::remove(definition));
+    } else {
+        plan.change(draft);
+    }
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use skiff_api::{Object, Revision};
+
+    use super::*;
+    use crate::command::Command;
+
+    #[test]
+    fn a_definition_goes_behind_its_objects() {
+        let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "bolts.plan.test", "uid": "1", "finalizers": [CLEANUP],
+                "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0},
+            "spec": {"group": "plan.test", "scope": "Namespaced", "names": {"plural": "bolts", "kind": "Bolt"},
+                "versions": [{"name": "v1", "served": true, "storage": true}]}});
+        let definition = Object::from_value(definition).unwrap();
+        let kind = definition.definition().unwrap().kind;
+        let bolt = |name: &str| {
+            let value = json!({"apiVersion": "plan.test/v1", "kind": "Bolt",
+                "metadata": {"name": name, "namespace": "d", "uid": name}});
+            Object::new(kind, value, None).unwrap()
+        };
+        let mut state = State::restore(Revision(1), [definition.clone(), bolt("a"), bolt("b")]);
+        assert_eq!(state.kinds().last(), Some(kind));
+        // Nobody can be quicker than the plan.
+        let early = Command {
+            term: 1,
+            at: skiff_api::Millis(0),
+            writes: vec![Write::remove(&definition)],
+        };
+        assert!(state.apply(&early).changes.is_empty());
+        let mut stamper = Stamper::new(skiff_api::Millis(0), 7);
+        let mut passes = 0;
+        loop {
+            let writes = plan(&state, definition.key(), &mut stamper).writes;
+            if writes.is_empty() {
+                break;
+            }
+            let command = Command {
+                writes,
+                ..early.clone()
+            };
+            assert_eq!(state.apply(&command).changes.len(), 2 - passes);
+            passes += 1;
+        }
+        assert!(state.is_empty());
+        // What was asked for before the definition went comes too late.
+        let late = Command {
+            writes: vec![Write::create(bolt("c"))],
+            ..early
+        };
+        assert!(state.apply(&late).changes.is_empty());
+    }
+}
