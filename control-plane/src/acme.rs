@@ -17,12 +17,12 @@ use skiff_api::{Key, Millis, Uid};
 use skiff_engine::event::{self, Note, Severity};
 use skiff_engine::plan::{Lacking, certificate, lacking_certificates};
 use skiff_engine::{Outcome, Stamper, State, Write};
+use skiff_store::Store;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use self::order::Failure;
 use self::settings::Settings;
 use crate::network::gateways::Gateways;
-use crate::store::Store;
 
 /// How soon somebody who asks for a certificate sees something happen.
 const PACE: Duration = Duration::from_secs(2);

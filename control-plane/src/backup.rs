@@ -15,13 +15,13 @@ use futures_util::stream;
 use http::StatusCode;
 use http::header::HeaderValue;
 use skiff_api::{Reason, Status};
+use skiff_store::Store;
+use skiff_store::snapshot::StateAt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::auth::Identity;
 use crate::http::reply::{Refused, refuse, retry_after, status, with_body};
 use crate::pki::Pki;
-use crate::snapshot::StateAt;
-use crate::store::Store;
 
 pub mod file;
 mod sealed;

@@ -15,13 +15,13 @@ use http::Method;
 use http::request::Parts;
 use hyper::body::Body as _;
 use skiff_api::{Reason, Status};
+use skiff_store::Store;
 use tokio::sync::Semaphore;
 
 use crate::auth::{Identity, What, Who, permit};
 use crate::handler::Gate;
 use crate::http::body::{self, BODY_MAX};
 use crate::http::reply::{self, Refused, retry_after};
-use crate::store::Store;
 use room::{Part, Room};
 
 /// How long a client may take to send its body.

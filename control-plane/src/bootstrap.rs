@@ -12,11 +12,12 @@ use skiff_api::{Key, Kind, Millis};
 use skiff_engine::network::Settings;
 use skiff_engine::pod_security::{self, Level};
 use skiff_engine::{Draft, Outcome, Stamper, State, Write};
+use skiff_store::private::write_secret;
+use skiff_store::{ProposeError, Store};
 
 use crate::instance;
 use crate::members::{List, Member};
-use crate::pki::{PkiError, write_secret};
-use crate::store::{ProposeError, Store};
+use crate::pki::PkiError;
 use crate::token::{self, Terms, Token, Usage, expiry};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -175,7 +176,10 @@ fn namespace(name: &str, stamper: &mut Stamper) -> Draft {
 }
 
 fn save(dir: &Path, usage: Usage, text: &str) -> Result<(), PkiError> {
-    write_secret(&dir.join(usage.file()), format!("{text}\n").as_bytes())
+    Ok(write_secret(
+        &dir.join(usage.file()),
+        format!("{text}\n").as_bytes(),
+    )?)
 }
 
 /// Whether the file holds a token that the state knows, with hours of its life before it.

@@ -10,6 +10,8 @@ use http::StatusCode;
 use serde::Serialize;
 use skiff_api::{Millis, Reason, Status};
 use skiff_engine::{Outcome, Stamper, Write};
+use skiff_store::raft::RaftStatus;
+use skiff_store::{ChangeError, ProposeError, Store, TransferError};
 use tokio::sync::Mutex;
 
 use crate::ask::{Ask, AskError};
@@ -17,8 +19,6 @@ use crate::auth::Identity;
 use crate::join::Failure;
 use crate::members::{List, Member, Members};
 use crate::pki::Pki;
-use crate::raft::RaftStatus;
-use crate::store::{ChangeError, ProposeError, Store, TransferError};
 
 mod change;
 mod join;

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use skiff_api::{Reason, Status};
+use skiff_store::Store;
 use tokio::time::Instant;
 
 use crate::auth::{Identity, Origin};
@@ -19,7 +20,6 @@ use crate::handler::Gate;
 use crate::http::body;
 use crate::http::reply::{self, Refused, refuse, retry_after};
 use crate::peers::{ForwardError, Peers};
-use crate::store::Store;
 use headers::Forwarded;
 
 pub(crate) mod headers;

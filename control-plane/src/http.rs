@@ -54,14 +54,14 @@ use http::{Method, StatusCode};
 use hyper::body::Body as _;
 use skiff_api::{Kind, Reason, Resource};
 use skiff_engine::State;
+use skiff_store::Store;
+use skiff_store::watch::WatchHub;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::auth::{self, What, Who, permit};
 use crate::nodes::Nodes;
-use crate::store::Store;
-use crate::watch::WatchHub;
 use pace::Pace;
 use pages::Pages;
 use path::Route;

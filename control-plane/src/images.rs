@@ -15,10 +15,10 @@ use serde_json::{Value, json};
 use skiff_api::Kind;
 use skiff_api::image::ImageName;
 use skiff_engine::State;
+use skiff_store::Store;
 
 use crate::http::query::Query;
 use crate::http::reply::{status, value};
-use crate::store::Store;
 
 /// The route.
 pub(crate) fn router(store: Store) -> Router {

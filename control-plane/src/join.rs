@@ -17,13 +17,13 @@ use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use skiff_api::identity::instance_of_ca;
 use skiff_api::{Reason, Status};
+use skiff_store::Store;
 
 use crate::auth::{self, Identity};
 use crate::credentials::KeyHash;
 use crate::credentials::warden::Warden;
 use crate::instance;
 use crate::pki::{self, Authorities, Ca, Pki, PkiError};
-use crate::store::Store;
 
 /// Where an agent joins.
 pub(crate) const JOIN: &str = "/skiff/v1/join";

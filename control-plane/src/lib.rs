@@ -1,11 +1,8 @@
-//! The server: replicated store, HTTPS API, leader loops, identity.
+//! The server: HTTPS API, leader loops and identity, around a `skiff_store::Store`.
 //!
 //! | module | what |
 //! |---|---|
 //! | [`server`] | builds all parts, connects them, takes them down in order |
-//! | [`store`], [`raft`], [`log`], [`checkpoint`], [`disk`] | the one door for writes, and what makes them durable |
-//! | [`seal`] | encryption of what lies on the disk |
-//! | [`watch`] | the one door for facts |
 //! | [`http`], [`listener`] | the Kubernetes API on one TLS port |
 //! | `bodies` | takes in the bodies of requests, within bounds |
 //! | [`peers`], [`forward`] | the way between servers; writes on servers that do not lead |
@@ -25,10 +22,8 @@ pub mod auth;
 pub mod backup;
 pub(crate) mod bodies;
 pub mod bootstrap;
-pub mod checkpoint;
 pub mod cluster;
 pub(crate) mod credentials;
-pub mod disk;
 pub mod forward;
 pub(crate) mod handler;
 pub mod http;
@@ -37,21 +32,14 @@ pub(crate) mod instance;
 pub mod join;
 pub mod joining;
 pub mod listener;
-pub mod log;
 pub mod loops;
 pub mod members;
 pub mod network;
 pub mod nodes;
 pub mod peers;
 pub mod pki;
-pub(crate) mod private;
-pub mod raft;
 pub mod recovery;
-pub mod seal;
 pub mod server;
-pub mod snapshot;
-pub mod store;
 pub(crate) mod succession;
 pub mod token;
 pub(crate) mod upkeep;
-pub mod watch;

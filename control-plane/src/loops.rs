@@ -12,6 +12,8 @@ use std::time::Duration;
 use skiff_api::{Key, Millis};
 use skiff_engine::plan::{Controller, controllers};
 use skiff_engine::{Outcome, Stamper, Write};
+use skiff_store::watch::{Interest, WatchHub};
+use skiff_store::{ProposeError, Store};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -19,8 +21,6 @@ use crate::acme;
 use crate::network::canary::Canaries;
 use crate::network::gateways::Gateways;
 use crate::nodes::Nodes;
-use crate::store::{ProposeError, Store};
-use crate::watch::{Interest, WatchHub};
 
 mod canary;
 mod health;

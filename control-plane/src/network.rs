@@ -19,13 +19,13 @@ use axum::Router;
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use axum::routing::get;
+use skiff_store::Store;
+use skiff_store::watch::WatchHub;
 
 use self::applied::Applied;
 pub use skiff_engine::network::Range;
 
 use crate::http::reply::{Refused, status};
-use crate::store::Store;
-use crate::watch::WatchHub;
 
 /// What the answers are made of.
 struct Network {

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use http::header::HeaderName;
 use http::{Request, Uri};
 use raft::eraftpb::{Message, MessageType};
+use skiff_store::raft::Outbound;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_rustls::TlsConnector;
@@ -32,7 +33,6 @@ use tokio_util::task::TaskTracker;
 
 use crate::handler::Handler;
 use crate::members::Members;
-use crate::raft::Outbound;
 use assemblies::Unfinished;
 use dial::DialError;
 use link::Link;

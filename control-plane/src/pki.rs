@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use rustls::sign::CertifiedKey;
+use skiff_store::private::{make_private_dir, sync_dir, write_secret};
 use tokio::sync::watch;
 
 mod authorities;
@@ -29,8 +30,6 @@ pub use ca::NODE_LIFE;
 pub(crate) use ca::{Ca, requested_key};
 pub(crate) use clients::AlsoExpired;
 pub use error::PkiError;
-pub(crate) use files::make_private_dir;
-pub use files::{sync_dir, write_secret};
 pub use tls::Current;
 pub(crate) use tls::joining_tls;
 
@@ -68,7 +67,7 @@ impl Pki {
     /// [`PkiError`] by the step that failed. Nothing that was usable is overwritten.
     pub fn open(dir: &Path, names: &ServerNames) -> Result<Self, PkiError> {
         let dir = dir.join("pki");
-        files::make_private_dir(&dir)?;
+        make_private_dir(&dir)?;
         let kept = Kept::load(&dir)?;
         let ca = Ca::read(files::load_or_make_ca(&dir, Ca::make)?, &dir.join("ca.crt"))?;
         let authorities = Authorities::new(ca, kept, &dir)?;
@@ -96,7 +95,7 @@ impl Pki {
     /// [`PkiError::OtherCluster`] if the directory has another CA, or what file cannot be written.
     pub fn adopt_ca(dir: &Path, cert_pem: &str, key_pem: &str) -> Result<(), PkiError> {
         let dir = dir.join("pki");
-        files::make_private_dir(&dir)?;
+        make_private_dir(&dir)?;
         let path = dir.join("ca.crt");
         let ours = std::fs::read_to_string(&path);
         if ours.is_ok_and(|ours| ours.trim() != cert_pem.trim()) {
@@ -105,7 +104,7 @@ impl Pki {
         certificate::first(cert_pem, &path)?;
         write_secret(&dir.join("ca.key"), key_pem.as_bytes())?;
         write_secret(&path, cert_pem.as_bytes())?;
-        sync_dir(&dir)
+        Ok(sync_dir(&dir)?)
     }
 
     /// The CAs as they are now.

@@ -13,19 +13,18 @@ use std::io;
 use std::path::PathBuf;
 
 use skiff_api::Malformed;
+use skiff_store::OpenError;
+use skiff_store::checkpoint::CheckpointError;
+use skiff_store::log::LogError;
 
-use crate::checkpoint::CheckpointError;
-use crate::log::LogError;
 use crate::members::record::RecordError;
 use crate::pki::PkiError;
-use crate::store::OpenError;
 
 mod decide;
 mod doors;
 mod list;
 mod place;
 mod rebuild;
-mod replay;
 mod report;
 mod restore;
 #[cfg(test)]
@@ -86,17 +85,9 @@ pub enum RecoveryError {
     /// The log cannot be read or written.
     #[error("use the raft log")]
     Log(#[from] LogError),
-    /// raft-rs refused what the log says.
-    #[error("read the raft log")]
-    Raft(#[from] raft::Error),
-    /// An entry of the log cannot be applied.
-    #[error("entry {index} cannot be applied: {why}")]
-    Entry {
-        /// Which one.
-        index: u64,
-        /// Why not.
-        why: String,
-    },
+    /// The log cannot be replayed.
+    #[error(transparent)]
+    Replay(#[from] skiff_store::replay::ReplayError),
     /// A checkpoint cannot be written.
     #[error("write a checkpoint")]
     Checkpoint(#[from] CheckpointError),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use skiff_api::Revision;
 use skiff_engine::network::{Range, Settings, SettingsError};
 pub use skiff_engine::pod_security::Level;
+use skiff_store::Store;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +24,6 @@ use crate::members::urls;
 use crate::network::applied::Applied;
 use crate::peers::{self, Peers};
 use crate::pki::{self, Pki};
-use crate::store::Store;
 use crate::token::Usage;
 use crate::upkeep::Upkeep;
 

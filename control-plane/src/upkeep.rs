@@ -10,6 +10,7 @@ use skiff_api::Millis;
 use skiff_engine::State;
 use skiff_engine::network::Settings;
 use skiff_engine::pod_security::Level;
+use skiff_store::raft::RaftStatus;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +21,6 @@ use crate::members::roster::Roster;
 use crate::members::{Formats, List, Member, Members, Role, role, urls};
 use crate::nodes::Nodes;
 use crate::pki::Pki;
-use crate::raft::RaftStatus;
 
 /// What changes is announced this soon, or a lost wake-up noticed.
 const PACE: Duration = Duration::from_secs(1);

@@ -14,7 +14,6 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use skiff_api::{Key, Kind, Millis, Object};
-use skiff_control_plane::watch::Interest;
 use skiff_node_agent::memory::{Failures, Health, LastWords};
 use skiff_node_agent::node::Facts;
 use skiff_node_agent::plan::{self, plan};
@@ -23,6 +22,7 @@ use skiff_node_agent::report;
 use skiff_node_agent::runtime::Runtime as _;
 use skiff_node_agent::runtime::simulated::SimRuntime;
 use skiff_node_agent::sight::{Sight, Sights, is_running, sort};
+use skiff_store::watch::Interest;
 
 use crate::context::Context;
 use crate::event::{Event, Task};

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use skiff_api::{Kind, Revision};
-use skiff_control_plane::watch::Interest;
+use skiff_store::watch::Interest;
 
 use crate::context::Context;
 use crate::event::{Event, Turn};

@@ -2,8 +2,8 @@
 //! server from where it was.
 
 use skiff_api::{Object, Revision};
-use skiff_control_plane::watch::Interest;
 use skiff_engine::Change;
+use skiff_store::watch::Interest;
 
 use crate::context::Context;
 use crate::invariants::watches::{Seen, Shown};

@@ -5,9 +5,9 @@ use std::fmt;
 use raft::eraftpb;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Revision};
-use skiff_control_plane::snapshot::StateAt;
-use skiff_control_plane::watch::Interest;
 use skiff_engine::Change;
+use skiff_store::snapshot::StateAt;
+use skiff_store::watch::Interest;
 
 /// Who takes part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

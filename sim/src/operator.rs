@@ -1,8 +1,8 @@
 //! Whoever looks after the servers: replaces one whose machine is lost, step by step, each until it
 //! is in force.
 
-use skiff_control_plane::raft::member::Ticket;
-use skiff_control_plane::store::{ChangeError, MemberChange};
+use skiff_store::raft::member::Ticket;
+use skiff_store::{ChangeError, MemberChange};
 
 use crate::context::Context;
 use crate::event::Event;

@@ -13,12 +13,12 @@ mod watching;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use skiff_control_plane::checkpoint::MemoryCheckpoints;
-use skiff_control_plane::disk::MemoryDisk;
 use skiff_control_plane::nodes::{ATTENTION_PACE, Attention};
-use skiff_control_plane::raft::member::{Member, Wrote};
-use skiff_control_plane::watch::WatchHub;
 use skiff_engine::plan::Heartbeats;
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::raft::member::{Member, Wrote};
+use skiff_store::watch::WatchHub;
 
 use crate::context::Context;
 use crate::event::{Event, Part};
@@ -129,7 +129,7 @@ impl Server {
     pub(crate) fn limit_disk(&self, spare_bytes: Option<u64>) {
         self.disk.set_capacity_bytes(u64::MAX);
         if let Some(spare) = spare_bytes {
-            use skiff_control_plane::disk::Disk as _;
+            use skiff_store::disk::Disk as _;
             let free = self.disk.free_bytes(std::path::Path::new("/"));
             let used = u64::MAX - free.unwrap_or(u64::MAX);
             self.disk.set_capacity_bytes(used.saturating_add(spare));

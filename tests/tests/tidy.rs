@@ -16,7 +16,7 @@ const IMPORTS_MAX: usize = 25;
 const SLEEPERS: [&str; 3] = [
     "xtask/src/shell.rs",
     "tests/src/wait.rs",
-    "control-plane/src/checkpoint/sled_store.rs",
+    "store/src/checkpoint/sled_store.rs",
 ];
 
 #[test]
@@ -98,9 +98,10 @@ fn the_deciding_core_has_no_runtime_and_no_io() {
 
 #[test]
 fn dependencies_between_crates_only_go_down() {
-    let allowed: [(&str, &[&str]); 10] = [
+    let allowed: [(&str, &[&str]); 11] = [
         ("skiff-api", &[]),
         ("skiff-engine", &["skiff-api"]),
+        ("skiff-store", &["skiff-api", "skiff-engine"]),
         ("skiff-door", &[]),
         ("skiff-client", &["skiff-api"]),
         (
@@ -123,7 +124,7 @@ fn dependencies_between_crates_only_go_down() {
         ),
         (
             "skiff-control-plane",
-            &["skiff-api", "skiff-door", "skiff-engine"],
+            &["skiff-api", "skiff-door", "skiff-engine", "skiff-store"],
         ),
         (
             "skiff-sim",
@@ -132,6 +133,7 @@ fn dependencies_between_crates_only_go_down() {
                 "skiff-client",
                 "skiff-door",
                 "skiff-engine",
+                "skiff-store",
                 "skiff-control-plane",
                 "skiff-network",
                 "skiff-gateway",
@@ -283,6 +285,7 @@ fn sources() -> Vec<Source> {
         "node-agent",
         "shop",
         "sim",
+        "store",
     ];
     let files: Vec<Source> = crates
         .iter()

@@ -5,12 +5,12 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_store::Store;
 
 use super::https::Https;
 use super::order::Failure;
 use super::session::{Session, make_key};
 use super::settings::{NAMESPACE, Settings};
-use crate::store::Store;
 
 const NAME: &str = "skiff-acme-account";
 

@@ -6,10 +6,10 @@ use axum::extract::{Request, State as Shared};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use skiff_api::{Reason, Status};
+use skiff_store::Store;
 
 use super::{What, Who, authorize, paths};
 use crate::http::reply::{self, Refused, retry_after};
-use crate::store::Store;
 
 /// Seconds after which a server without a leader may be asked again.
 const RETRY_SECONDS: u32 = 1;

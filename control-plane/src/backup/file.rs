@@ -12,10 +12,10 @@ use std::io;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use skiff_store::seal::{Purpose, Salt, Sealer, Secret, from_hex, hex, random};
+use skiff_store::snapshot::{Assembly, SnapshotError, StateAt};
 
 use super::sealed::{self, Frames};
-use crate::seal::{Purpose, Salt, Sealer, Secret, from_hex, hex, random};
-use crate::snapshot::{Assembly, SnapshotError, StateAt};
 
 const MAGIC: &[u8; 8] = b"skiffbak";
 const FORMAT: u32 = 2;

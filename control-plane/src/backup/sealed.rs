@@ -6,10 +6,10 @@
 
 use bytes::Bytes;
 use rcgen::KeyPair;
+use skiff_store::seal::{Sealer, Secret, TAG_BYTES};
+use skiff_store::snapshot::{FRAME_BYTES_MAX, HEAD_BYTES, SnapshotError};
 
 use super::BackupError;
-use crate::seal::{Sealer, Secret, TAG_BYTES};
-use crate::snapshot::{FRAME_BYTES_MAX, HEAD_BYTES, SnapshotError};
 
 /// What stands before an encrypted frame: its length, its checksum.
 const FRAME_HEAD_BYTES: usize = 8;

@@ -7,14 +7,14 @@ use proptest::prelude::*;
 use rcgen::KeyPair;
 use skiff_api::Object;
 use skiff_engine::Write;
+use skiff_store::StoreConfig;
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::seal::StorageKey;
 
 use super::*;
 use crate::auth::guard;
-use crate::checkpoint::MemoryCheckpoints;
-use crate::disk::MemoryDisk;
 use crate::pki::ServerNames;
-use crate::seal::StorageKey;
-use crate::store::StoreConfig;
 
 fn config_map(name: &str, len: usize) -> Write {
     let value = serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap",

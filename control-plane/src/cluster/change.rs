@@ -7,12 +7,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
+use skiff_store::raft::RaftStatus;
+use skiff_store::{MemberChange, TransferError};
 
 use super::{Cluster, answer, not_answered, not_leading, not_transferred, refuse, unchanged};
 use crate::join::{Failure, read};
 use crate::members::{Members, Role, agreement, removal, role};
-use crate::raft::RaftStatus;
-use crate::store::{MemberChange, TransferError};
 
 /// Where a server is removed.
 pub(super) const REMOVE: &str = "/skiff/v1/cluster/remove";

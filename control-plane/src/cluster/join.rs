@@ -8,6 +8,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Status};
+use skiff_store::MemberChange;
 
 use super::succession::unkept;
 use super::{Cluster, answer, now, refuse, stamper, unchanged};
@@ -15,7 +16,6 @@ use crate::bootstrap::{self, Tokens};
 use crate::join::{Failure, check_name, read};
 use crate::members::admission::{self, Admission, Applicant};
 use crate::members::{Formats, Member, role, urls};
-use crate::store::MemberChange;
 use crate::token::{self, Terms, Token, Usage};
 
 /// Where a server joins.

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use skiff_store::MemberChange;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::Cluster;
 use crate::members::agreement::{Sightings, Step, plan};
 use crate::members::of;
-use crate::store::MemberChange;
 
 /// What is looked at is measured in seconds.
 const PACE: Duration = Duration::from_millis(250);

@@ -8,12 +8,12 @@ use axum::response::Response;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use skiff_api::Millis;
+use skiff_store::raft::RaftStatus;
 use tokio::time::timeout;
 
 use super::{Cluster, Who, answer};
 use crate::join::Failure;
 use crate::members::{Members, Role, agreement, is_active, role, write_format};
-use crate::raft::RaftStatus;
 
 /// Where administrators look.
 pub(super) const STATUS: &str = "/skiff/v1/cluster/status";

@@ -12,6 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 use skiff_api::Millis;
 use skiff_engine::Stamper;
+use skiff_store::Store;
 use tempfile::TempDir;
 
 use crate::ask::{Ask, AskError};
@@ -20,7 +21,6 @@ use crate::members::record::Record;
 use crate::members::{FORMAT, Member, of, write_format};
 use crate::pki::joining_tls;
 use crate::server::{Server, ServerConfig, ServerError};
-use crate::store::Store;
 use crate::token::{Terms, Token, Usage};
 
 /// What takes longer on a loaded machine than this will not happen at all.

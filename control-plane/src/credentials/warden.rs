@@ -10,6 +10,7 @@ use axum::response::Response;
 use skiff_api::identity::{PUBLIC_KEY, Refusal};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::{Draft, State};
+use skiff_store::{ReadError, Store};
 use tokio::sync::watch;
 
 use super::{KEPT_SINCE, KeyHash, Standing, refused, standing};
@@ -18,7 +19,6 @@ use crate::handler::{Gate, Handler};
 use crate::http::reply;
 use crate::members::{self, write_format};
 use crate::pki::Authorities;
-use crate::store::{ReadError, Store};
 use crate::token::Token;
 
 /// Open connections are looked at so often: within this, a removed node is cut off.

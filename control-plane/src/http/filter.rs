@@ -2,12 +2,12 @@
 
 use skiff_api::{FieldSelector, Key, Kind, LabelSelector, Object, Reason, Scope, Status};
 use skiff_engine::{Change, State};
+use skiff_store::watch::Interest;
 
 use super::fields;
 use super::path::Target;
 use super::query::Query;
 use super::reply::Refused;
-use crate::watch::Interest;
 
 /// A kind, perhaps a namespace or a name, and selectors.
 #[derive(Clone, Debug, PartialEq, Eq)]

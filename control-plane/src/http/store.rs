@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use rand::Rng as _;
 use skiff_api::{Kind, Object, Reason, Revision, Status};
 use skiff_engine::{Outcome, Stamper, State, Write, admit};
+use skiff_store::{ProposeError, ReadError};
 
 use super::Api;
 use super::options::Freshness;
 use super::reply::{Refused, refuse, retry_after};
 use super::request::now;
-use crate::store::{ProposeError, ReadError};
 
 /// Seconds after which an overloaded or leaderless server may be asked again.
 pub(super) const RETRY_SECONDS: u32 = 1;

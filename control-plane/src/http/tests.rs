@@ -20,15 +20,15 @@ use hyper_util::service::TowerToHyperService;
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
 use skiff_engine::{State, Write};
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::seal::StorageKey;
+use skiff_store::watch::WatchHub;
+use skiff_store::{News, Store, StoreConfig};
 
 use super::{Api, router};
 use crate::auth::Identity;
-use crate::checkpoint::MemoryCheckpoints;
-use crate::disk::MemoryDisk;
 use crate::nodes::Nodes;
-use crate::seal::StorageKey;
-use crate::store::{News, Store, StoreConfig};
-use crate::watch::WatchHub;
 
 /// An API over a store of its own, with the namespaces `default` and `shop`.
 struct Server {

@@ -12,6 +12,7 @@ use http::StatusCode;
 use rand::Rng as _;
 use skiff_api::{Object, Reason, Revision, Status};
 use skiff_engine::Change;
+use skiff_store::watch::Watch;
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
@@ -22,7 +23,6 @@ use super::list::{Go, Objects};
 use super::options::{Start, WatchOptions};
 use super::reply::{self, Refused};
 use super::store::Reached;
-use crate::watch::Watch;
 
 /// Bytes of events sent at once.
 const CHUNK: usize = 64 << 10;

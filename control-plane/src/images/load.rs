@@ -22,6 +22,7 @@ use hyper::body::Frame;
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::State;
+use skiff_store::Store;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -30,7 +31,6 @@ use crate::auth::Identity;
 use crate::http::query::Query;
 use crate::http::reply::{Refused, refuse, retry_after, status, value};
 use crate::nodes::{self, Nodes};
-use crate::store::Store;
 
 /// Archives that pass through at once; each holds some pieces for each node.
 const LOADS_MAX: usize = 4;

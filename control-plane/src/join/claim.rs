@@ -5,10 +5,10 @@ use serde_json::json;
 use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::{Draft, Outcome, Stamper, State, Write};
+use skiff_store::Store;
 
 use crate::credentials::{self, KeyHash};
 use crate::http::reply;
-use crate::store::Store;
 
 /// How often a write is tried again when somebody else wrote the Node in between.
 const TRIES: usize = 16;

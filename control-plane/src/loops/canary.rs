@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use skiff_api::Millis;
 use skiff_engine::plan::{Steering, canary};
 use skiff_engine::{Outcome, Stamper, Write};
+use skiff_store::Store;
 use tokio::time::MissedTickBehavior;
 
 use super::propose;
 use crate::network::canary::{Canaries, Trial};
-use crate::store::Store;
 
 /// Gateways report every two seconds: looking more often would show nothing new.
 const PACE: Duration = Duration::from_secs(1);

@@ -6,11 +6,11 @@ use std::time::Duration;
 use skiff_api::Millis;
 use skiff_engine::Stamper;
 use skiff_engine::plan::{Heartbeats, node_health};
+use skiff_store::Store;
 use tokio::time::MissedTickBehavior;
 
 use super::propose;
 use crate::nodes::Nodes;
-use crate::store::Store;
 
 /// Silence is measured in seconds; looking this often adds little to the time until it is noticed.
 pub const PACE: Duration = Duration::from_millis(250);

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use skiff_api::Millis;
 use skiff_engine::Stamper;
 use skiff_engine::plan::ingress_statuses;
+use skiff_store::Store;
 use tokio::time::MissedTickBehavior;
 
 use super::{BATCH, propose};
 use crate::network::gateways::Gateways;
-use crate::store::Store;
 
 /// Gateways report as often: looking more often would show nothing new.
 const PACE: Duration = Duration::from_secs(2);

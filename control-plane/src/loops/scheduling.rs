@@ -4,10 +4,10 @@
 use skiff_api::{Kind, Millis};
 use skiff_engine::schedule::Cluster;
 use skiff_engine::{Stamper, State, Write};
+use skiff_store::Store;
+use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::{RETRY, propose};
-use crate::store::Store;
-use crate::watch::{Interest, Watch, WatchHub};
 
 /// Pods placed by one command: some MB of log at most, and other writes get their turn between.
 const BATCH: usize = 1024;

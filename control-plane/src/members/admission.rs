@@ -2,10 +2,10 @@
 //! leader sees them go in, an admission or a refusal in words comes out.
 
 use serde::{Deserialize, Serialize};
+use skiff_store::raft::RaftStatus;
 
 use super::format::{self, Formats};
 use super::{List, Member, Members, Role, is_active, role};
-use crate::raft::RaftStatus;
 
 /// Servers of one cluster: each of them costs every write a message, and more than two losses at
 /// once are survived by seven already.

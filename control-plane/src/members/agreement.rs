@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use skiff_store::raft::{FollowerStatus, RaftStatus};
+
 use super::{Members, Role, role};
-use crate::raft::{FollowerStatus, RaftStatus};
 
 /// A learner that lacks no more entries than this follows the leader: about what is under way at
 /// any moment under load.

@@ -5,9 +5,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use skiff_store::private::{FileError, sync_dir, write_secret};
 
 use super::{Member, Members};
-use crate::pki::{PkiError, sync_dir, write_secret};
 
 /// The name of the file.
 const FILE: &str = "member.json";
@@ -56,7 +56,7 @@ pub enum RecordError {
     },
     /// It cannot be written.
     #[error("write down who this server is")]
-    Write(#[from] PkiError),
+    Write(#[from] FileError),
 }
 
 impl Record {

@@ -1,8 +1,9 @@
 //! Decides whether a server may be removed: what would cost the cluster its quorum is refused.
 //! Pure.
 
+use skiff_store::raft::RaftStatus;
+
 use super::{Members, Role, is_active, role};
-use crate::raft::RaftStatus;
 
 /// How many of so many voters must be alive.
 #[must_use]

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use skiff_api::Revision;
 use skiff_engine::State;
+use skiff_store::News;
 use tokio::sync::watch;
 
 use super::record::Record;
 use super::{List, Members, key};
-use crate::store::News;
 
 /// The list and its revision. Cheap to clone.
 #[derive(Clone, Debug)]

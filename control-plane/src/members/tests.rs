@@ -1,8 +1,8 @@
 use skiff_api::Millis;
 use skiff_engine::{Command, Outcome};
+use skiff_store::raft::FollowerStatus;
 
 use super::*;
-use crate::raft::FollowerStatus;
 
 /// A server with the name of its id: 1 is `a`.
 pub(crate) fn member(id: u64) -> Member {

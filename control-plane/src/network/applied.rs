@@ -17,6 +17,7 @@ use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde::{Deserialize, Serialize};
 use skiff_api::{Reason, Revision};
+use skiff_store::Store;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -27,7 +28,6 @@ use crate::http::reply::{self, Refused, refuse};
 use crate::members;
 use crate::nodes::Nodes;
 use crate::peers::Peers;
-use crate::store::Store;
 
 /// Where a server tells of its own gateway.
 pub(super) const GATEWAY: &str = "/skiff/v1/network/gateway";

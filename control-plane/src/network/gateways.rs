@@ -20,12 +20,12 @@ use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, T
 use skiff_api::{Key, Kind, Reason};
 use skiff_engine::State;
 use skiff_engine::plan::Reached;
+use skiff_store::Store;
 
 use super::canary::Canaries;
 use crate::auth::Identity;
 use crate::http::reply::{self, Refused, refuse};
 use crate::members;
-use crate::store::Store;
 
 /// A gateway that says nothing for so long is gone: some of its reports.
 const SILENT: Duration = Duration::from_secs(10);

@@ -25,10 +25,10 @@ use http::StatusCode;
 use serde_json::{Map, Value, json};
 use skiff_api::{Kind, Object, Reason, Revision, Status};
 use skiff_engine::State;
+use skiff_store::Store;
+use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use crate::http::reply::{JSON, Refused, retry_after, with_body};
-use crate::store::Store;
-use crate::watch::{Interest, Watch, WatchHub};
 
 /// Bytes of lines sent at once.
 const CHUNK: usize = 64 << 10;
@@ -247,7 +247,7 @@ mod tests {
             lines(&rest),
             ["PUT b 10.42.0.3 4", "DELETE a - 6", "DELETE b - 7"]
         );
-        hub.take(&state, crate::store::News::Restored);
+        hub.take(&state, skiff_store::News::Restored);
         assert_eq!(pods.next().await, None, "the client starts over");
     }
 }

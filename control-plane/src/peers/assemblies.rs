@@ -5,11 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use skiff_store::snapshot::{Assembly, SnapshotError, StateAt};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-
-use crate::snapshot::{Assembly, SnapshotError, StateAt};
 
 /// Unfinished snapshots kept: each holds what it has of a state in memory.
 const KEPT_MAX: usize = 1;
@@ -145,7 +144,7 @@ fn assemble(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::snapshot::StateAt;
+    use skiff_store::snapshot::StateAt;
 
     fn which(index: u64) -> Which {
         Which {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use skiff_store::raft::RaftStatus;
+
 use crate::members::Members;
-use crate::raft::RaftStatus;
 
 /// What to do so that the connections fit the list.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -2,10 +2,9 @@
 
 use futures_util::future::BoxFuture;
 use raft::eraftpb::Message;
-
-use crate::raft::RaftStatus;
-use crate::snapshot::StateAt;
-use crate::store::Store;
+use skiff_store::Store;
+use skiff_store::raft::RaftStatus;
+use skiff_store::snapshot::StateAt;
 
 /// A member of a group, as its transport sees it. The meaning is that of [`Store`]'s own methods.
 pub trait Group: Send + Sync {

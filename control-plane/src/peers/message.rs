@@ -3,9 +3,9 @@
 use bytes::BytesMut;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
+use skiff_store::log::ENTRY_BYTES_MAX;
 
 use super::frame::{self, Frames, TooLong};
-use crate::log::ENTRY_BYTES_MAX;
 
 /// Messages carry about 1 MiB of entries, or one entry that may be larger; the rest is their head.
 const BYTES_MAX: usize = ENTRY_BYTES_MAX + (2 << 20);

@@ -9,13 +9,13 @@ use bytes::Bytes;
 use futures_util::stream;
 use http::{Method, StatusCode};
 use raft::eraftpb::Message;
+use skiff_store::snapshot::StateAt;
 use tokio::sync::Semaphore;
 
 use super::group::Group;
 use super::link::{Link, text_of};
 use super::message::{self, MessageError};
 use super::{DialError, SNAPSHOT_PATH, chain};
-use crate::snapshot::StateAt;
 
 /// Snapshots sent at the same time, in all: each takes a share of the leader's CPU and network.
 pub(super) const AT_ONCE: usize = 2;

@@ -7,6 +7,9 @@ mod lane;
 mod servers;
 
 use axum::Router;
+use skiff_store::checkpoint::Mark;
+use skiff_store::raft::RaftStatus;
+use skiff_store::snapshot::StateAt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -23,14 +26,11 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::auth::Identity;
-use crate::checkpoint::Mark;
 use crate::forward::headers::Forwarded;
 use crate::listener;
 use crate::members::Member;
 use crate::nodes::Nodes;
 use crate::pki::{Pki, ServerNames};
-use crate::raft::RaftStatus;
-use crate::snapshot::StateAt;
 use gate::Gate;
 
 /// Waits for a fact.

@@ -6,16 +6,8 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum PkiError {
     /// A file or directory of it cannot be read or written.
-    #[error("{action} {path}")]
-    File {
-        /// What was tried.
-        action: &'static str,
-        /// With which file.
-        path: PathBuf,
-        #[source]
-        /// Why it failed.
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    File(#[from] skiff_store::private::FileError),
     /// A file of the cluster's CA is missing.
     #[error(
         "{missing} is missing, and a new CA would lock out everybody who has a certificate of the cluster: \

@@ -1,19 +1,14 @@
 //! Keys and certificates as files: written whole or not at all, keys readable by the owner only.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use skiff_store::private::{FileError, write_secret};
 
 use super::PkiError;
-use crate::private;
-
-pub(crate) fn make_private_dir(dir: &Path) -> Result<(), PkiError> {
-    private::make_dir(dir).map_err(file("create", dir))
-}
 
 /// A certificate and its key, both in PEM.
 pub(super) type Pair = (String, String);
@@ -60,7 +55,7 @@ fn load(dir: &Path, name: &str) -> Result<Option<Pair>, PkiError> {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, PkiError> {
-    fs::read_to_string(path).map_err(file("read", path))
+    Ok(fs::read_to_string(path).map_err(FileError::of("read", path))?)
 }
 
 fn make_pair(
@@ -84,41 +79,4 @@ fn belong_together(cert: &str, key: &str) -> bool {
     };
     x509_parser::parse_x509_certificate(&der)
         .is_ok_and(|(_, cert)| cert.public_key().raw == key.subject_public_key_info())
-}
-
-/// Writes a file of mode 0600 through a temporary name, so that it is never seen half written.
-///
-/// # Errors
-/// [`PkiError::File`] if the directory cannot be written.
-pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), PkiError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = Path::new(&temporary);
-    let write = || {
-        let mut options = private::open_options();
-        let options = options.write(true).create(true).truncate(true);
-        let mut out = options.open(temporary)?;
-        out.write_all(bytes)?;
-        out.sync_all()?;
-        fs::rename(temporary, path)
-    };
-    write().map_err(file("write", path))
-}
-
-/// Makes durable which files a directory has.
-///
-/// # Errors
-/// [`PkiError::File`] if the disk says no.
-pub fn sync_dir(dir: &Path) -> Result<(), PkiError> {
-    let sync = || fs::File::open(dir)?.sync_all();
-    sync().map_err(file("sync", dir))
-}
-
-fn file(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> PkiError {
-    let path = path.to_owned();
-    move |source| PkiError::File {
-        action,
-        path,
-        source,
-    }
 }

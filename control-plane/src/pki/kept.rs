@@ -4,9 +4,10 @@
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use skiff_store::private::{FileError, sync_dir, write_secret};
 
+use super::PkiError;
 use super::files::{self, Pair};
-use super::{PkiError, sync_dir, write_secret};
 
 /// The name of the file.
 const FILE: &str = "succession.json";
@@ -35,11 +36,7 @@ impl Kept {
             return Ok(Self::default());
         }
         let text = files::read(&path)?;
-        let damaged = |source: serde_json::Error| PkiError::File {
-            action: "understand",
-            path: path.clone(),
-            source: source.into(),
-        };
+        let damaged = |source: serde_json::Error| FileError::of("read", &path)(source.into());
         let mut kept: Self = serde_json::from_str(&text).map_err(damaged)?;
         if kept.shown.is_some() {
             kept.put_in_place(dir)?;
@@ -67,6 +64,6 @@ impl Kept {
         // A struct of plain texts and numbers always serialises.
         let text = serde_json::to_vec(self).unwrap_or_default();
         write_secret(&dir.join(FILE), &text)?;
-        sync_dir(dir)
+        Ok(sync_dir(dir)?)
     }
 }

@@ -2,8 +2,8 @@
 
 use skiff_api::Millis;
 use skiff_engine::{Command, Stamper, Write};
+use skiff_store::snapshot::StateAt;
 
-use crate::snapshot::StateAt;
 use crate::{instance, succession, token};
 
 /// Whose certificates count from now on.
@@ -39,9 +39,9 @@ mod tests {
     use super::*;
     use skiff_engine::State;
 
-    use crate::checkpoint::Mark;
     use crate::succession::{Stage, Succession};
     use crate::token::{Terms, Token, Usage};
+    use skiff_store::checkpoint::Mark;
 
     #[test]
     fn a_restored_cluster_keeps_its_name_and_no_token() {

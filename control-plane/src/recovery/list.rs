@@ -4,11 +4,11 @@
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
 use skiff_engine::State;
+use skiff_store::checkpoint::Mark;
+use skiff_store::snapshot::StateAt;
 
 use super::RecoveryError;
-use crate::checkpoint::Mark;
 use crate::members::{self, NEXT_ID, PREFIX};
-use crate::snapshot::StateAt;
 
 /// An id that no member ever had.
 pub(super) fn fresh_id(at: &StateAt) -> u64 {

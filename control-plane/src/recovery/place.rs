@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use skiff_store::StoreConfig;
 
 use super::{Found, RecoveryError, Restored, Survivor, doors, examine, restore};
 use crate::backup::{Backup, Keys};
@@ -14,7 +15,6 @@ use crate::join::check_name;
 use crate::members::record::Record;
 use crate::pki::{Pki, sha256_hex};
 use crate::server::{ServerError, host_name, lock_data_dir};
-use crate::store::{self, StoreConfig};
 
 /// The keys, below the data directory.
 const PKI: &str = "pki";
@@ -37,7 +37,7 @@ impl DataDir {
     /// # Errors
     /// [`RecoveryError`] if there is none, a server runs on it, or a restore into it broke off.
     pub fn open(dir: &Path) -> Result<Self, RecoveryError> {
-        if !dir.join(store::DIR).is_dir() {
+        if !dir.join(skiff_store::DIR).is_dir() {
             let dir = dir.to_owned();
             return Err(RecoveryError::NoStore { dir });
         }
@@ -189,7 +189,7 @@ pub fn restore_into(
     if let Some(keys) = keys {
         Pki::adopt_ca(dir, &keys.ca_cert, &keys.ca_key)?;
     }
-    let member = restore::member_for(&at);
+    let member = reskiff_store::member_for(&at);
     let record = Record {
         id: member,
         founders: vec![member],
@@ -233,7 +233,7 @@ fn refuse_full(dir: &Path) -> Result<(), RecoveryError> {
 
 /// Removes what an unfinished restore has left.
 fn clear(dir: &Path) -> Result<(), RecoveryError> {
-    for path in [dir.join(store::DIR), dir.join(PKI)] {
+    for path in [dir.join(skiff_store::DIR), dir.join(PKI)] {
         if path.exists() {
             fs::remove_dir_all(&path).map_err(file("remove", &path))?;
         }

@@ -5,11 +5,11 @@
 //! the new one. That the log begins behind it is only tidy.
 
 use raft::eraftpb::{ConfState, HardState};
+use skiff_store::StoreConfig;
+use skiff_store::checkpoint::Mark;
+use skiff_store::log::{Base, Log, LogError};
 
 use super::{Found, RecoveryError, list};
-use crate::checkpoint::Mark;
-use crate::log::{Base, Log, LogError};
-use crate::store::StoreConfig;
 
 /// Where the group of one stands.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use skiff_store::log::{self, Log};
+use skiff_store::open::{self, Stopped};
+use skiff_store::replay;
+use skiff_store::snapshot::StateAt;
+use skiff_store::{OpenError, StoreConfig};
 
-use super::{RecoveryError, replay};
-use crate::log::{self, Log};
+use super::RecoveryError;
 use crate::members;
-use crate::snapshot::StateAt;
-use crate::store::open::{self, Stopped};
-use crate::store::{OpenError, StoreConfig};
 
 /// The format of reports.
 pub(super) const FORMAT: u16 = 1;

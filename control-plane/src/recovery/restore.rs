@@ -1,10 +1,11 @@
 //! Writes a state into an empty store, as a group of one that goes on from there.
 
+use skiff_store::StoreConfig;
+use skiff_store::log::{self, Base, Log};
+use skiff_store::snapshot::StateAt;
+
 use super::rebuild::{begin, only};
 use super::{RecoveryError, list};
-use crate::log::{self, Base, Log};
-use crate::snapshot::StateAt;
-use crate::store::StoreConfig;
 
 /// What was restored.
 #[derive(Clone, Debug, PartialEq, Eq)]

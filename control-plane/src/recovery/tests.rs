@@ -16,14 +16,14 @@ use raft::eraftpb::{
 use serde_json::json;
 use skiff_api::{Key, Kind, Millis, Object};
 use skiff_engine::{Command, State, Write};
+use skiff_store::checkpoint::{Checkpoint, Checkpoints, Mark, MemoryCheckpoints, Record};
+use skiff_store::disk::MemoryDisk;
+use skiff_store::log::{self, Base, Batch, Log};
+use skiff_store::seal::StorageKey;
+use skiff_store::{Store, StoreConfig};
 
 use super::*;
-use crate::checkpoint::{Checkpoint, Checkpoints, Mark, MemoryCheckpoints, Record};
-use crate::disk::MemoryDisk;
-use crate::log::{self, Base, Batch, Log};
 use crate::members;
-use crate::seal::StorageKey;
-use crate::store::{Store, StoreConfig};
 
 const MARGIN: u64 = 1000;
 /// Entries of commands in a survivor's log.

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use skiff_engine::network::SettingsError;
+use skiff_store::OpenError;
 
 use crate::bootstrap::BootstrapError;
 use crate::joining::JoinError;
 use crate::listener::TlsError;
 use crate::pki::PkiError;
 use crate::recovery::RecoveryError;
-use crate::store::OpenError;
 
 /// Why a server did not start.
 #[derive(Debug, thiserror::Error)]

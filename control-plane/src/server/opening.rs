@@ -7,16 +7,16 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_engine::State;
+use skiff_store::private;
+use skiff_store::watch::WatchHub;
+use skiff_store::{News, OpenError, Store, StoreConfig};
 use tokio::net::TcpListener;
 
 use super::{ServerConfig, ServerError};
 use crate::members::record::Record;
 use crate::members::roster::Roster;
 use crate::peers::Peers;
-use crate::private;
 use crate::recovery;
-use crate::store::{News, OpenError, Store, StoreConfig};
-use crate::watch::WatchHub;
 
 /// Recent changes kept for watches, in bytes of objects.
 const HISTORY_BYTES: usize = 64 << 20;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::Request;
+use skiff_store::watch::WatchHub;
 
 use crate::auth;
 use crate::backup;
@@ -19,7 +20,6 @@ use crate::loops::Heard;
 use crate::network::{self, applied::Applied};
 use crate::peers::Peers;
 use crate::pki::Pki;
-use crate::watch::WatchHub;
 
 /// The Kubernetes API, and what it lacks under `/skiff/v1`. Writes go to whoever leads.
 pub(super) fn all(

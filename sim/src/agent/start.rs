@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use serde_json::json;
 use skiff_api::{BACK_WITHIN, Key, Kind, Millis};
-use skiff_control_plane::watch::Interest;
 use skiff_node_agent::memory::Failures;
 use skiff_node_agent::node::Facts;
 use skiff_node_agent::pod::Pods;
 use skiff_node_agent::runtime::simulated::{Images, SimRuntime};
 use skiff_node_agent::sight::is_running;
+use skiff_store::watch::Interest;
 
 use super::{Agent, Asked, Brain, Keeper, Statuses, name, stagger};
 use crate::context::Context;

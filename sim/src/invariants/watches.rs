@@ -1,8 +1,8 @@
 //! What readers of watches were shown, against the log.
 
 use skiff_api::{Object, Revision};
-use skiff_control_plane::watch::Interest;
 use skiff_engine::Change;
+use skiff_store::watch::Interest;
 
 use super::{Judgement, Log};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use skiff_api::Object;
-use skiff_control_plane::raft::member::{Member, Ticket, WriteTicket};
-use skiff_control_plane::store::ProposeError;
-use skiff_control_plane::watch::Interest;
 use skiff_engine::admit::Stamp;
 use skiff_engine::{Outcome, Stamper, State};
+use skiff_store::ProposeError;
+use skiff_store::raft::member::{Member, Ticket, WriteTicket};
+use skiff_store::watch::Interest;
 
 use super::decide::{Decision, decide};
 use super::place_of;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use skiff_control_plane::disk::{Disk, DiskFile, MemoryDisk};
+use skiff_store::disk::{Disk, DiskFile, MemoryDisk};
 
 use crate::mutation::Mutation;
 

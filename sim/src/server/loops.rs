@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Revision};
 use skiff_control_plane::loops::{self, Keys, Pass};
-use skiff_control_plane::raft::member::{Member, WriteTicket};
-use skiff_control_plane::watch::{Interest, Watch, WatchHub};
 use skiff_engine::plan::{Controller, Heartbeats, controllers, node_health};
 use skiff_engine::schedule::Cluster;
 use skiff_engine::{Expect, Stamper, State, Write};
+use skiff_store::raft::member::{Member, WriteTicket};
+use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use crate::context::Context;
 use crate::mutation::Mutation;

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use raft::eraftpb;
 use skiff_api::Revision;
-use skiff_control_plane::checkpoint::MemoryCheckpoints;
-use skiff_control_plane::disk::MemoryDisk;
 use skiff_control_plane::nodes::Attention;
-use skiff_control_plane::raft::{ElectionSeed, Outbound, member::Member};
-use skiff_control_plane::seal::StorageKey;
-use skiff_control_plane::store::{MemberChange, News, StoreConfig};
-use skiff_control_plane::watch::WatchHub;
 use skiff_engine::{Change, State};
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::raft::{ElectionSeed, Outbound, member::Member};
+use skiff_store::seal::StorageKey;
+use skiff_store::watch::WatchHub;
+use skiff_store::{MemberChange, News, StoreConfig};
 
 use super::desk::Desk;
 use super::peers::Installs;
@@ -336,11 +336,7 @@ fn describe(change: &Change) -> String {
 }
 
 /// What the store calls when it has applied something.
-fn listener(
-    context: &mut Context,
-    hub: WatchHub,
-    feed: Feed,
-) -> skiff_control_plane::store::OnApplied {
+fn listener(context: &mut Context, hub: WatchHub, feed: Feed) -> skiff_store::OnApplied {
     let drops = context.makes(Mutation::DropWatchEvent);
     let mut rng = Rng::new(if drops { context.rng.draw() } else { 0 });
     Box::new(move |state, news| {

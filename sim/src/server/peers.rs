@@ -1,7 +1,7 @@
 //! What servers send each other: raft's messages, snapshots, requests passed on, and the answers.
 
 use raft::eraftpb::{EntryType, MessageType};
-use skiff_control_plane::raft::member::Ticket;
+use skiff_store::raft::member::Ticket;
 
 use super::{Turn, place_of};
 use crate::context::Context;

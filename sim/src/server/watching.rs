@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use skiff_api::Revision;
-use skiff_control_plane::watch::{Interest, Watch, WatchHub};
+use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use crate::context::Context;
 use crate::message::{Item, Message, Peer};

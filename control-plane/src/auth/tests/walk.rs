@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use skiff_api::gateway::APPROVED;
 use skiff_api::{Key, Kind, Object, Scope};
 use skiff_engine::Write;
+use skiff_store::Store;
 
 use crate::auth::paths::PATHS;
 use crate::pki::{Pki, ServerNames};
 use crate::server::{Server, ServerConfig};
-use crate::store::Store;
 
 const TABLE: &str = include_str!("../../../../docs/security.md");
 const HEADING: &str = "## What a node may do";

@@ -9,14 +9,14 @@ use serde_json::{Value, json};
 use skiff_api::canary::{Counts, Observed, Step};
 use skiff_api::gateway::{PATH, Report};
 use skiff_api::{Key, Kind, Object};
+use skiff_store::StoreConfig;
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::seal::StorageKey;
 
 use super::*;
 use crate::auth::{Identity, guard};
-use crate::checkpoint::MemoryCheckpoints;
-use crate::disk::MemoryDisk;
 use crate::network::gateways::{self, Gateways};
-use crate::seal::StorageKey;
-use crate::store::StoreConfig;
 
 /// A leader with an Ingress `web` whose canary `web-2` judges itself, and two nodes, of which `n1` runs
 /// an approved gateway.

@@ -8,17 +8,17 @@ use hyper_util::service::TowerToHyperService;
 use serde_json::Value;
 use skiff_api::Millis;
 use skiff_engine::Stamper;
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::seal::StorageKey;
+use skiff_store::watch::WatchHub;
+use skiff_store::{Store, StoreConfig};
 
 use super::*;
 use crate::auth::guard;
-use crate::checkpoint::MemoryCheckpoints;
-use crate::disk::MemoryDisk;
 use crate::members::List;
 use crate::network::{self, applied::Applied};
 use crate::nodes::tests::agent;
-use crate::seal::StorageKey;
-use crate::store::{Store, StoreConfig};
-use crate::watch::WatchHub;
 
 /// What is asked of all gateways, and of one server's alone.
 const ALL: &str = "/skiff/v1/network/applied";

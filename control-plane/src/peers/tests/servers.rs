@@ -5,16 +5,16 @@ use std::path::Path;
 use http::Method;
 use serde_json::Value;
 use skiff_engine::Write;
+use skiff_store::checkpoint::MemoryCheckpoints;
+use skiff_store::disk::MemoryDisk;
+use skiff_store::seal::StorageKey;
+use skiff_store::watch::WatchHub;
+use skiff_store::{News, Store, StoreConfig};
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::checkpoint::MemoryCheckpoints;
-use crate::disk::MemoryDisk;
 use crate::forward::Forwarder;
 use crate::http::{self as api, Api};
-use crate::seal::StorageKey;
-use crate::store::{News, Store, StoreConfig};
-use crate::watch::WatchHub;
 
 /// What outlives a server's process.
 struct Machine {

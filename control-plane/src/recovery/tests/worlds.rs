@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::Message;
 use skiff_engine::Outcome;
+use skiff_store::raft::Outbound;
+use skiff_store::snapshot::StateAt;
 
 use super::*;
-use crate::raft::Outbound;
-use crate::snapshot::StateAt;
 
 /// Delivers messages between stores in one process.
 #[derive(Clone, Default)]

@@ -1,9 +1,9 @@
 //! Directories and files of a server that only the user who runs it can look into.
 
 use std::fs::{self, OpenOptions, Permissions};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What the owner may do with a directory.
 const DIR_MODE: u32 = 0o700;
@@ -19,7 +19,7 @@ const SHARED: u32 = 0o1000;
 ///
 /// # Errors
 /// The directory does not exist and cannot be made.
-pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
+pub fn make_dir(dir: &Path) -> io::Result<()> {
     if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
     }
@@ -48,10 +48,67 @@ fn close(dir: &Path) -> io::Result<()> {
 }
 
 /// How a file is opened that other users cannot read if this makes it.
-pub(crate) fn open_options() -> OpenOptions {
+pub fn open_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(FILE_MODE);
     options
+}
+
+/// Writes a file of mode 0600 through a temporary name, so that it is never seen half written.
+///
+/// # Errors
+/// [`FileError`] if the directory cannot be written.
+pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
+    let mut temporary = path.as_os_str().to_owned();
+    temporary.push(".new");
+    let temporary = Path::new(&temporary);
+    let write = || {
+        let mut options = open_options();
+        let options = options.write(true).create(true).truncate(true);
+        let mut out = options.open(temporary)?;
+        out.write_all(bytes)?;
+        out.sync_all()?;
+        fs::rename(temporary, path)
+    };
+    write().map_err(FileError::of("write", path))
+}
+
+/// Makes durable which files a directory has.
+///
+/// # Errors
+/// [`FileError`] if the disk says no.
+pub fn sync_dir(dir: &Path) -> Result<(), FileError> {
+    let sync = || fs::File::open(dir)?.sync_all();
+    sync().map_err(FileError::of("sync", dir))
+}
+
+/// As [`make_dir`], with an error that names the directory.
+///
+/// # Errors
+/// [`FileError`] if the directory does not exist and cannot be made.
+pub fn make_private_dir(dir: &Path) -> Result<(), FileError> {
+    make_dir(dir).map_err(FileError::of("create", dir))
+}
+
+/// A file or directory cannot be read or written.
+#[derive(Debug, thiserror::Error)]
+#[error("{action} {path}")]
+pub struct FileError {
+    action: &'static str,
+    path: PathBuf,
+    #[source]
+    source: io::Error,
+}
+
+impl FileError {
+    /// Makes the error of an action on a path.
+    pub fn of(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
 }
 
 #[cfg(test)]

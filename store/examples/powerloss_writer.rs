@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::json;
 use skiff_api::Object;
-use skiff_control_plane::seal::StorageKey;
-use skiff_control_plane::store::{Store, StoreConfig};
 use skiff_engine::{Outcome, Write};
+use skiff_store::seal::StorageKey;
+use skiff_store::{Store, StoreConfig};
 
 const WRITERS: usize = 16;
 const CHECKPOINT_BYTES: u64 = 512 << 10;

@@ -17,18 +17,18 @@ mod key;
 pub use key::{KeyError, StorageKey, WrongKey};
 
 /// What encrypted bytes are longer than plain ones.
-pub(crate) const TAG_BYTES: usize = 16;
+pub const TAG_BYTES: usize = 16;
 /// Enough for never drawing the same one twice.
-pub(crate) const SALT_BYTES: usize = 16;
+pub const SALT_BYTES: usize = 16;
 /// Tells a key from others without telling anything about it.
 const ID_BYTES: usize = 8;
 
 /// Random bytes that make a key of their own out of the secret; no secret themselves.
-pub(crate) type Salt = [u8; SALT_BYTES];
+pub type Salt = [u8; SALT_BYTES];
 
 /// What a key is for: with the same salt, each purpose has another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// One frame of the raft log.
     Frame,
     /// One checkpoint.
@@ -49,7 +49,7 @@ impl Purpose {
 
 /// What keys are derived from.
 #[derive(Clone)]
-pub(crate) struct Secret(Prk);
+pub struct Secret(Prk);
 
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -59,13 +59,13 @@ impl fmt::Debug for Secret {
 
 impl Secret {
     /// A secret out of bytes that nobody can guess.
-    pub(crate) fn new(bytes: &[u8]) -> Self {
+    pub fn new(bytes: &[u8]) -> Self {
         Self(Extract::new(HKDF_SHA256, b"skiff at rest").extract(bytes))
     }
 
     /// The name of the secret, in hex.
     #[expect(clippy::expect_used, reason = "HKDF refuses only far longer keys")]
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         let mut bytes = [0; 32];
         let expanded = self.0.expand(&[b"id"], HKDF_SHA256);
         let filled = expanded.and_then(|expanded| expanded.fill(&mut bytes));
@@ -75,7 +75,7 @@ impl Secret {
 
     /// The key for one purpose and salt.
     #[expect(clippy::expect_used, reason = "HKDF refuses only far longer keys")]
-    pub(crate) fn sealer(&self, purpose: Purpose, salt: &Salt) -> Sealer {
+    pub fn sealer(&self, purpose: Purpose, salt: &Salt) -> Sealer {
         let info = [purpose.word(), salt.as_slice()];
         let key = self.0.expand(&info, &AES_256_GCM);
         let key = key.expect("32 bytes are asked for");
@@ -87,18 +87,18 @@ impl Secret {
 ///
 /// # Errors
 /// The system has none.
-pub(crate) fn random(bytes: &mut [u8]) -> io::Result<()> {
+pub fn random(bytes: &mut [u8]) -> io::Result<()> {
     let filled = SystemRandom::new().fill(bytes);
     filled.map_err(|_| io::Error::other("the system has no random bytes"))
 }
 
 /// Bytes as text.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// What [`hex`] has written; nothing if it is something else or of another length.
-pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let mut bytes = [0; N];
     let digits = text.as_bytes();
     if digits.len() != 2 * N || !digits.iter().all(u8::is_ascii_hexdigit) {
@@ -112,7 +112,7 @@ pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 
 /// Encrypts and decrypts with one key. Who encrypts uses each number once.
 #[derive(Debug)]
-pub(crate) struct Sealer(LessSafeKey);
+pub struct Sealer(LessSafeKey);
 
 impl Sealer {
     /// Encrypts what stands in `bytes` from `from` on, which gets longer by [`TAG_BYTES`].
@@ -120,7 +120,7 @@ impl Sealer {
         clippy::expect_used,
         reason = "AES-GCM refuses only more than 64 GiB at once"
     )]
-    pub(crate) fn seal(&self, number: u64, bytes: &mut Vec<u8>, from: usize) {
+    pub fn seal(&self, number: u64, bytes: &mut Vec<u8>, from: usize) {
         let open = bytes.get_mut(from..).unwrap_or_default();
         let tag = self
             .0
@@ -129,7 +129,7 @@ impl Sealer {
     }
 
     /// Decrypts what was encrypted with the same number; nothing if a bit of it is another.
-    pub(crate) fn open(&self, number: u64, sealed: &[u8]) -> Option<Vec<u8>> {
+    pub fn open(&self, number: u64, sealed: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = sealed.to_vec();
         let opened = self
             .0

@@ -49,10 +49,11 @@ pub(crate) fn recover(
 }
 
 /// What the directory of a stopped member holds.
-pub(crate) struct Stopped {
-    pub(crate) log: Log,
+pub struct Stopped {
+    /// Its log.
+    pub log: Log,
     /// The state to go on from.
-    pub(crate) at: StateAt,
+    pub at: StateAt,
     /// The newest checkpoint.
     newest: Option<Mark>,
     /// See [`Applier::plain_until`].
@@ -60,11 +61,14 @@ pub(crate) struct Stopped {
     /// The group has this member only.
     alone: bool,
     /// Keeps others out of the directory.
-    pub(crate) lock: Box<dyn Send + Sync>,
+    pub lock: Box<dyn Send + Sync>,
 }
 
 /// Reads what the directory of a stopped member holds.
-pub(crate) fn read(config: &mut StoreConfig) -> Result<Stopped, OpenError> {
+///
+/// # Errors
+/// [`OpenError`], worded for the administrator.
+pub fn read(config: &mut StoreConfig) -> Result<Stopped, OpenError> {
     let lock = lock(config)?;
     let checkpoint = config.checkpoints.load().map_err(OpenError::Checkpoint)?;
     let (state, newest) = restore(checkpoint)?;

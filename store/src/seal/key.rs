@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{Purpose, SALT_BYTES, Salt, Sealer, Secret, from_hex, hex, random};
-use crate::pki::{PkiError, make_private_dir, sync_dir, write_secret};
+use crate::private::{FileError, make_private_dir, sync_dir, write_secret};
 
 /// The key's place below a data directory.
 const FILE: &str = "pki/storage.key";
@@ -90,7 +90,7 @@ pub enum KeyError {
     Random(#[source] io::Error),
     /// A new one cannot be written.
     #[error("keep the storage key")]
-    Write(#[from] PkiError),
+    Write(#[from] FileError),
 }
 
 impl StorageKey {

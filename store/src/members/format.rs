@@ -68,14 +68,18 @@ pub fn check(members: &Members, formats: Formats) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::member;
+    use super::super::Member;
     use super::*;
 
     fn cluster(formats: &[u16]) -> Members {
         let ids = 1_u64..;
         let members = ids.zip(formats).map(|(id, format)| {
-            let mut member = member(id);
-            member.format = *format;
+            let member = Member {
+                id,
+                name: format!("s{id}"),
+                address: format!("s{id}:1"),
+                format: *format,
+            };
             (id, member)
         });
         members.collect()

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 use raft::eraftpb::Entry;
 use serde_json::json;
 use skiff_api::Object;
-use skiff_control_plane::disk::RealDisk;
-use skiff_control_plane::log::{Base, Batch, Log, LogError, Preparer};
-use skiff_control_plane::seal::StorageKey;
-use skiff_control_plane::store::{Store, StoreConfig};
 use skiff_engine::Write;
+use skiff_store::disk::RealDisk;
+use skiff_store::log::{Base, Batch, Log, LogError, Preparer};
+use skiff_store::seal::StorageKey;
+use skiff_store::{Store, StoreConfig};
 
 /// (proposers, proposals of each)
 const LOADS: [(usize, usize); 4] = [(1, 3000), (16, 1000), (64, 1000), (256, 300)];
@@ -87,7 +87,7 @@ async fn propose(store: &Store, proposers: usize, each: usize) -> Result<(), Box
                 store.propose(vec![Write::create(object)]).await?;
                 times.push(sent.elapsed());
             }
-            Ok::<_, skiff_control_plane::store::ProposeError>(times)
+            Ok::<_, skiff_store::ProposeError>(times)
         });
     }
     let mut times = Vec::new();

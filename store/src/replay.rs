@@ -7,7 +7,6 @@ use raft::eraftpb::{ConfChange, ConfChangeV2, ConfState, Entry, EntryType};
 use raft::{Config, GetEntriesContext, RawNode, Storage as _};
 use skiff_engine::Command;
 
-use super::RecoveryError;
 use crate::log::LogView;
 use crate::raft::unpack;
 use crate::snapshot::StateAt;
@@ -15,12 +14,27 @@ use crate::snapshot::StateAt;
 /// Entries are read in portions of about this size.
 const PORTION_BYTES: u64 = 8 << 20;
 
+/// Why a log cannot be replayed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplayError {
+    /// raft-rs refused what the log says.
+    #[error("read the raft log")]
+    Raft(#[from] raft::Error),
+    /// An entry of the log cannot be applied.
+    #[error("entry {index} cannot be applied: {why}")]
+    Entry {
+        /// Which one.
+        index: u64,
+        /// Why not.
+        why: String,
+    },
+}
+
 /// The state as of the last entry.
-pub(super) fn replay(
-    member: u64,
-    mut at: StateAt,
-    view: &LogView,
-) -> Result<StateAt, RecoveryError> {
+///
+/// # Errors
+/// [`ReplayError`] if an entry cannot be read.
+pub fn replay(member: u64, mut at: StateAt, view: &LogView) -> Result<StateAt, ReplayError> {
     let mut members = Members::new(member, view, at.mark.index)?;
     let last = view.last();
     while at.mark.index < last {
@@ -34,8 +48,8 @@ pub(super) fn replay(
     Ok(at)
 }
 
-fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), RecoveryError> {
-    let unusable = |why: String| RecoveryError::Entry {
+fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), ReplayError> {
+    let unusable = |why: String| ReplayError::Entry {
         index: entry.index,
         why,
     };
@@ -59,7 +73,7 @@ fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), R
 struct Members(RawNode<LogView>);
 
 impl Members {
-    fn new(member: u64, view: &LogView, applied: u64) -> Result<Self, RecoveryError> {
+    fn new(member: u64, view: &LogView, applied: u64) -> Result<Self, ReplayError> {
         let config = Config {
             id: member,
             applied,

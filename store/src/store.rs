@@ -24,13 +24,13 @@ use crate::seal::StorageKey;
 mod error;
 mod freshness;
 mod group;
-pub(crate) mod open;
+pub mod open;
 
 pub use error::{OpenError, ProposeError, ReadError};
 pub use group::{ChangeError, MemberChange, TransferError};
 
 /// The store, below a server's data directory.
-pub(crate) const DIR: &str = "db";
+pub const DIR: &str = "db";
 /// Writes proposed together go as commands of about this size: an entry of the log stays short,
 /// and each write succeeds or conflicts by itself anyway.
 const COMMAND_BYTES: usize = 1 << 20;
