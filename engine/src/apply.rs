@@ -3,7 +3,7 @@
 
 use skiff_api::{Key, Kind, Object, Revision};
 
-use crate::command::{Command, Expect, Write};
+use crate::command::{Command, Expect, Group, Write};
 use crate::defined::definition_key;
 use crate::state::State;
 
@@ -80,65 +80,72 @@ impl State {
     pub fn apply(&mut self, command: &Command) -> Applied {
         let mut applied = Applied::default();
         for write in &command.writes {
-            let (outcome, change) = self.apply_write(write);
+            let outcome = self.apply_write(write, &mut applied.changes);
             applied.outcomes.push(outcome);
-            applied.changes.extend(change);
         }
         applied
     }
 
-    fn apply_write(&mut self, write: &Write) -> (Outcome, Option<Change>) {
-        let found = self.get(write.key()).map(Object::revision);
-        match write {
+    fn apply_write(&mut self, write: &Write, changes: &mut Vec<Change>) -> Outcome {
+        let was = self.get(write.key()).cloned();
+        let found = was.as_ref().map(Object::revision);
+        let done = match write {
             Write::Put { expect, object } => {
-                if !expect.holds(found) || !self.is_defined(object.kind()) {
-                    return (Outcome::Conflict { found }, None);
-                }
-                if let Some(same) = self
-                    .get(object.key())
-                    .filter(|was| was.same_content(object))
-                {
-                    return (Outcome::Done(same.clone()), None);
-                }
-                let revision = self.advance();
-                let now = object.clone().with_revision(revision);
-                let was = self.insert(now.clone());
-                let change = Change {
-                    revision,
-                    was,
-                    now: Some(now.clone()),
-                };
-                (Outcome::Done(now), Some(change))
+                let may = expect.holds(found) && self.is_defined(object.kind());
+                may.then(|| self.put(was, object, changes))
             }
-            Write::Delete { expect, key } => match found {
-                Some(_) if expect.holds(found) && !self.is_needed(key) => {
-                    let revision = self.advance();
-                    let was = self.remove(key);
-                    let change = Change {
-                        revision,
-                        was,
-                        now: None,
-                    };
-                    (
-                        Outcome::Done(change.object().clone().with_revision(revision)),
-                        Some(change),
-                    )
-                }
-                Some(_) | None => (Outcome::Conflict { found }, None),
-            },
-        }
+            Write::Delete { expect, .. } => was
+                .filter(|was| expect.holds(found) && !self.is_needed(was))
+                .map(|was| self.delete(was, changes)),
+            Write::Group(group) => self.apply_group(group, changes),
+        };
+        done.map_or(Outcome::Conflict { found }, Outcome::Done)
     }
-}
 
-/// Custom resources are there only as long as their definition is.
-impl State {
+    fn put(&mut self, was: Option<Object>, object: &Object, changes: &mut Vec<Change>) -> Object {
+        if let Some(same) = was.as_ref().filter(|was| was.same_content(object)) {
+            return same.clone();
+        }
+        let revision = self.advance();
+        let object = object.clone().with_revision(revision);
+        self.insert(object.clone());
+        let now = Some(object.clone());
+        changes.push(Change { revision, was, now });
+        object
+    }
+
+    fn delete(&mut self, object: Object, changes: &mut Vec<Change>) -> Object {
+        let revision = self.advance();
+        let (was, now) = (self.remove(object.key()), None);
+        changes.push(Change { revision, was, now });
+        object.with_revision(revision)
+    }
+
+    /// Applies a group to a snapshot, which becomes the state if no write conflicts.
+    fn apply_group(&mut self, group: &Group, changes: &mut Vec<Change>) -> Option<Object> {
+        let (mut trial, mut made) = (self.clone(), Vec::new());
+        let mut apply = |write| match trial.apply_write(write, &mut made) {
+            Outcome::Done(object) => Some(object),
+            Outcome::Conflict { .. } => None,
+        };
+        let first = apply(&group.first)?;
+        for write in &group.rest {
+            apply(write)?;
+        }
+        *self = trial;
+        changes.extend(made);
+        Some(first)
+    }
+
+    /// A custom resource exists only as long as its definition does.
     fn is_defined(&self, kind: Kind) -> bool {
-        !kind.is_custom() || self.get(&definition_key(kind)).is_some()
+        let defined = || self.get(&definition_key(kind))?.definition();
+        !kind.is_custom() || defined().is_some_and(|defined| defined.kind == kind)
     }
 
     /// Whether an object defines others that are still there.
-    fn is_needed(&self, key: &Key) -> bool {
-        let defined = self.get(key).and_then(Object::definition);
+    fn is_needed(&self, object: &Object) -> bool {
+        let defined = object.definition();
         defined.is_some_and(|defined| self.list(defined.kind, None).next().is_some())
     }
 }

@@ -9,6 +9,9 @@ use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 /// down whose key a node's name belongs to, since 4 they follow a change of the cluster's CA.
 pub const FORMAT: u16 = 6;
 
+/// The format that groups of writes came with.
+const GROUPS_SINCE: u16 = 6;
+
 /// What the log replicates.
 ///
 /// Whatever `apply` may not find out by itself was stamped by the proposer: the time, uids and
@@ -40,6 +43,21 @@ pub enum Write {
         /// The object's key.
         key: Key,
     },
+    /// Writes that succeed or fail together. Key and outcome of the group are those of its first write.
+    Group(Box<Group>),
+}
+
+/// Puts and deletes that succeed or fail together; made by [`Write::and`]. No group is inside another.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub(crate) first: Write,
+    pub(crate) rest: Vec<Write>,
+}
+
+impl Group {
+    fn writes(&self) -> impl Iterator<Item = &Write> {
+        std::iter::once(&self.first).chain(&self.rest)
+    }
 }
 
 /// The guard of a write: what the writer saw.
@@ -79,10 +97,61 @@ impl Write {
         }
     }
 
+    /// Changes nothing, and conflicts unless `old` is as it was read: a condition of a group.
+    #[must_use]
+    pub fn unchanged(old: &Object) -> Self {
+        Self::replace(old, old.clone())
+    }
+
+    /// A group of this write and another one: both are applied, in order, or neither is.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        let (mut group, other) = (self.into_group(), other.into_group());
+        group.rest.push(other.first);
+        group.rest.extend(other.rest);
+        Self::Group(Box::new(group))
+    }
+
+    fn into_group(self) -> Group {
+        match self {
+            Self::Group(group) => *group,
+            first @ (Self::Put { .. } | Self::Delete { .. }) => Group {
+                first,
+                rest: Vec::new(),
+            },
+        }
+    }
+
+    /// An upper bound of the bytes of its encoding.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Put { object, .. } => 16 + object.body().len(),
+            Self::Delete { key, .. } => {
+                let info = key.kind.info();
+                let texts = [
+                    info.group,
+                    info.plural,
+                    info.name,
+                    &key.namespace,
+                    &key.name,
+                ];
+                40 + texts.into_iter().map(str::len).sum::<usize>()
+            }
+            Self::Group(group) => 8 + group.writes().map(Self::size).sum::<usize>(),
+        }
+    }
+
     /// The oldest format that has it.
     #[must_use]
     pub fn format(&self) -> u16 {
-        self.key().kind.info().since
+        match self {
+            Self::Put { .. } | Self::Delete { .. } => self.key().kind.info().since,
+            Self::Group(group) => group
+                .writes()
+                .map(Self::format)
+                .fold(GROUPS_SINCE, u16::max),
+        }
     }
 
     /// The key written.
@@ -91,6 +160,7 @@ impl Write {
         match self {
             Self::Put { object, .. } => object.key(),
             Self::Delete { key, .. } => key,
+            Self::Group(group) => group.first.key(),
         }
     }
 }
@@ -115,6 +185,7 @@ pub enum CorruptCommand {
 const VERSION: u8 = 1;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
+const GROUP: u8 = 3;
 const ABSENT: u8 = 0;
 const AT: u8 = 1;
 
@@ -129,32 +200,13 @@ impl Command {
         out.extend_from_slice(&self.term.to_le_bytes());
         out.extend_from_slice(&self.at.0.to_le_bytes());
         put_len(out, self.writes.len());
-        for write in &self.writes {
-            match write {
-                Write::Put { expect, object } => {
-                    out.push(PUT);
-                    put_expect(out, *expect);
-                    put_bytes(out, object.body());
-                }
-                Write::Delete { expect, key } => {
-                    out.push(DELETE);
-                    put_expect(out, *expect);
-                    put_bytes(out, key.kind.stored_name().as_bytes());
-                    put_bytes(out, key.namespace.as_bytes());
-                    put_bytes(out, key.name.as_bytes());
-                }
-            }
-        }
+        self.writes.iter().for_each(|write| put_write(out, write));
     }
 
     /// How many bytes [`Command::encode`] will write, roughly; for admission by size.
     #[must_use]
     pub fn size(&self) -> usize {
-        let writes = self.writes.iter().map(|write| match write {
-            Write::Put { object, .. } => 16 + object.body().len(),
-            Write::Delete { key, .. } => 48 + key.namespace.len() + key.name.len(),
-        });
-        24 + writes.sum::<usize>()
+        24 + self.writes.iter().map(Write::size).sum::<usize>()
     }
 
     /// Reads what [`Command::encode`] wrote.
@@ -178,6 +230,28 @@ impl Command {
             return Err(reader.damaged());
         }
         Ok(Self { term, at, writes })
+    }
+}
+
+fn put_write(out: &mut Vec<u8>, write: &Write) {
+    match write {
+        Write::Put { expect, object } => {
+            out.push(PUT);
+            put_expect(out, *expect);
+            put_bytes(out, object.body());
+        }
+        Write::Delete { expect, key } => {
+            out.push(DELETE);
+            put_expect(out, *expect);
+            put_bytes(out, key.kind.stored_name().as_bytes());
+            put_bytes(out, key.namespace.as_bytes());
+            put_bytes(out, key.name.as_bytes());
+        }
+        Write::Group(group) => {
+            out.push(GROUP);
+            put_len(out, group.rest.len());
+            group.writes().for_each(|write| put_write(out, write));
+        }
     }
 }
 
@@ -266,6 +340,15 @@ impl<'a> Reader<'a> {
     }
 
     fn write(&mut self) -> Result<Write, CorruptCommand> {
+        if self.bytes.get(self.at) != Some(&GROUP) {
+            return self.single();
+        }
+        self.byte()?;
+        let rest = self.len()?;
+        (0..rest).try_fold(self.single()?, |group, _| Ok(group.and(self.single()?)))
+    }
+
+    fn single(&mut self) -> Result<Write, CorruptCommand> {
         let tag = self.byte()?;
         let expect = self.expect()?;
         match tag {
@@ -309,6 +392,8 @@ mod tests {
             at: Millis(-5),
             writes: vec![
                 Write::create(object.clone()),
+                Write::create(object.clone())
+                    .and(Write::unchanged(&object).and(Write::remove(&object))),
                 Write::replace(&object.clone().with_revision(Revision(9)), object),
                 Write::Delete {
                     expect: Expect::At(Revision(4)),

@@ -26,7 +26,7 @@ mod stamp;
 mod state;
 
 pub use apply::{Applied, Change, Outcome};
-pub use command::{Command, CorruptCommand, Expect, FORMAT, Write};
+pub use command::{Command, CorruptCommand, Expect, FORMAT, Group, Write};
 pub use draft::Draft;
 pub use history::{Expired, History, weight};
 pub use stamp::Stamper;

@@ -386,7 +386,7 @@ pub(crate) fn propose(
 
 /// Refuses what no entry of the log can hold.
 fn check_sizes(writes: &[Write]) -> Result<(), ProposeError> {
-    let mut sizes = writes.iter().map(size_of_write);
+    let mut sizes = writes.iter().map(Write::size);
     match sizes.find(|bytes| *bytes > WRITE_BYTES) {
         Some(bytes) => Err(ProposeError::TooLarge { bytes }),
         None => Ok(()),
@@ -399,7 +399,7 @@ fn in_parts(writes: Vec<Write>, bytes_max: usize) -> Vec<Vec<Write>> {
     let mut part = Vec::with_capacity(writes.len());
     let mut size = 0;
     for write in writes {
-        let bytes = size_of_write(&write);
+        let bytes = write.size();
         if size + bytes > bytes_max && !part.is_empty() {
             parts.push(std::mem::take(&mut part));
             size = 0;
@@ -432,13 +432,6 @@ fn admit(
         reply,
         permit,
     })
-}
-
-fn size_of_write(write: &Write) -> usize {
-    match write {
-        Write::Put { object, .. } => 16 + object.body().len(),
-        Write::Delete { key, .. } => 64 + key.namespace.len() + key.name.len(),
-    }
 }
 
 /// The one reading of the clock: the time that is stamped on commands.

@@ -145,3 +145,33 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_group_is_applied_whole_or_not_at_all() {
+    let old = pod("a", "", "o").with_revision(Revision(1));
+    let stale = old.clone().with_revision(Revision(7));
+    let create = |name| Write::create(pod(name, "", "o"));
+    let cases = [
+        ("all hold", create("c").and(Write::remove(&old)), "b c", 3),
+        ("a condition holds", Write::unchanged(&old), "a b", 1),
+        ("a condition fails", Write::unchanged(&stale), "a", 0),
+        (
+            "the last one fails",
+            Write::remove(&old).and(create("b")),
+            "a",
+            0,
+        ),
+    ];
+    for (name, rest, left, changes) in cases {
+        let mut state = State::restore(Revision(1), [old.clone()]);
+        let applied = run(&mut state, vec![create("b").and(rest)]);
+        assert_eq!(names(state.pods_on("")).join(" "), left, "{name}");
+        assert_eq!(applied.changes.len() as u64, changes, "{name}");
+        assert_eq!(state.revision(), Revision(1 + changes), "{name}");
+        assert_eq!(
+            matches!(applied.outcomes[..], [Outcome::Done(_)]),
+            changes > 0,
+            "{name}"
+        );
+    }
+}

@@ -185,7 +185,7 @@ fn tend(
     let write = draft.write();
     let written = write.as_ref().and_then(|write| match write {
         crate::Write::Put { object, .. } => Some(object.clone()),
-        crate::Write::Delete { .. } => None,
+        crate::Write::Delete { .. } | crate::Write::Group(_) => None,
     });
     plan.writes.extend(write);
     Tended {

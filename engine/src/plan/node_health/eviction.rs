@@ -175,7 +175,7 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
             condition::set(&mut value["status"], &target, stamper.at());
             Write::replace(pod, whole(pod.kind(), value))
         }
-        removal @ Write::Delete { .. } => removal,
+        removal @ (Write::Delete { .. } | Write::Group(_)) => removal,
     });
     plan.note(state, &note, stamper);
 }
