@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::json;
 use crate::kind::{CustomKind, Kind, Scope, Subresource};
 use crate::object::Object;
 
@@ -36,6 +37,7 @@ pub struct Names {
     pub singular: String,
     pub short_names: Vec<String>,
     pub kind: String,
+    pub list_kind: String,
     pub categories: Vec<String>,
 }
 
@@ -80,6 +82,21 @@ pub struct ScalePaths {
     pub status_replicas_path: String,
     /// The selector of their pods, as text.
     pub label_selector_path: Option<String>,
+}
+
+impl ScalePaths {
+    /// Sets the replicas that an object wants.
+    pub fn set_replicas(&self, object: &mut Value, replicas: Value) {
+        let mut place = object;
+        for field in self.spec_replicas_path.split('.').skip(1) {
+            if !place.is_object() {
+                *place = serde_json::Map::new().into();
+            }
+            let Value::Object(fields) = place else { return };
+            place = fields.entry(field).or_insert(Value::Null);
+        }
+        *place = replicas;
+    }
 }
 
 /// An item of `additionalPrinterColumns`.
@@ -135,10 +152,9 @@ impl Definition {
     pub(crate) fn structure(&self, object: &Object, version: usize) -> Option<&Structure> {
         let read = || {
             let value = object.to_value();
-            let versions = value["spec"]["versions"].as_array().cloned();
-            let versions = versions.unwrap_or_default().into_iter();
-            let schemas = versions.map(|mut version| version["schema"]["openAPIV3Schema"].take());
-            schemas.map(Structure::new).collect()
+            let versions = json::items(&value, "/spec/versions").iter();
+            let schemas = versions.map(|version| json::at(version, "/schema/openAPIV3Schema"));
+            schemas.cloned().map(Structure::new).collect()
         };
         self.structures.get_or_init(read).get(version)
     }

@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use crate::definition::Definition;
+use crate::json;
 use crate::key::{Key, Revision};
 use crate::kind::Kind;
 use crate::view::{Meta, NodeView, PodView, ServiceView, View};
@@ -76,7 +77,10 @@ impl Object {
     /// # Errors
     /// [`Malformed`] if it has no name or is of no kind that is served.
     pub fn from_value(value: Value) -> Result<Self, Malformed> {
-        let kind = find_kind(text(&value["apiVersion"]), text(&value["kind"]))?;
+        let kind = find_kind(
+            json::text(&value, "/apiVersion"),
+            json::text(&value, "/kind"),
+        )?;
         Self::new(kind, value, None)
     }
 
@@ -237,33 +241,12 @@ impl Object {
         &self.data.body
     }
 
-    /// Appends its JSON, resourceVersion included.
-    pub fn write_json(&self, out: &mut Vec<u8>) {
-        self.write_from(self.data.json, out);
-    }
-
-    /// Appends its JSON as it is in another version of its kind that has the same fields.
-    pub fn write_json_as(&self, api_version: &str, out: &mut Vec<u8>) {
-        let Some(own) = self.stored_version() else {
-            // A field comes before the version.
-            let mut value = self.to_value();
-            if let Value::Object(fields) = &mut value {
-                fields.insert("apiVersion".into(), api_version.into());
-            }
-            out.extend_from_slice(value.to_string().as_bytes());
-            return;
-        };
-        out.extend_from_slice(VERSION);
-        out.extend_from_slice(api_version.as_bytes());
-        self.write_from(self.data.json + VERSION.len() + own.len(), out);
-    }
-
     /// Its `apiVersion`.
     #[must_use]
     pub fn api_version(&self) -> String {
         match self.stored_version() {
             Some(version) => version.to_owned(),
-            None => text(&self.to_value()["apiVersion"]).to_owned(),
+            None => json::text(&self.to_value(), "/apiVersion").to_owned(),
         }
     }
 
@@ -277,11 +260,11 @@ impl Object {
         std::str::from_utf8(rest.get(..end)?).ok()
     }
 
-    /// Appends what is behind a place of the bytes before the metadata, with the resourceVersion.
-    fn write_from(&self, start: usize, out: &mut Vec<u8>) {
+    /// Appends its JSON, resourceVersion included.
+    pub fn write_json(&self, out: &mut Vec<u8>) {
         let (head, tail) = self.data.body.split_at(self.data.splice);
         out.reserve(self.data.body.len() + 48);
-        out.extend_from_slice(head.get(start..).unwrap_or_default());
+        out.extend_from_slice(head.get(self.data.json..).unwrap_or_default());
         if self.revision != Revision(0) {
             out.extend_from_slice(b"\"resourceVersion\":\"");
             out.extend_from_slice(self.revision.to_string().as_bytes());
@@ -506,16 +489,6 @@ mod tests {
             assert_eq!((again.key(), again.body()), (gear.key(), gear.body()));
             assert_eq!(again.to_value(), value);
             assert_eq!(again.api_version(), "object.test/v1");
-            let mut newer = Vec::new();
-            again
-                .with_revision(Revision(7))
-                .write_json_as("object.test/v2", &mut newer);
-            let newer: Value = serde_json::from_slice(&newer).unwrap();
-            assert_eq!(newer["apiVersion"], "object.test/v2");
-            assert_eq!(
-                (&newer[first], &newer["metadata"]["resourceVersion"]),
-                (&json!(3), &json!("7"))
-            );
         }
     }
 

@@ -2,17 +2,38 @@
 
 use serde_json::Value;
 
-use crate::definition::{ScalePaths, Structure, Version};
+use crate::definition::{Definition, ScalePaths, Structure, Version};
 use crate::kind::{Kind, Subresource};
 use crate::object::Object;
-use crate::schema::Type;
+use crate::schema::{self, Type};
+
+/// The fields of an Event that have another name in `events.k8s.io`: the stored name, and the other one.
+const EVENT_FIELDS: [(&str, &str); 7] = [
+    ("count", "deprecatedCount"),
+    ("firstTimestamp", "deprecatedFirstTimestamp"),
+    ("involvedObject", "regarding"),
+    ("lastTimestamp", "deprecatedLastTimestamp"),
+    ("message", "note"),
+    ("reportingComponent", "reportingController"),
+    ("source", "deprecatedSource"),
+];
 
 /// A kind in one of its versions. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
     kind: Kind,
-    /// For a custom kind, its definition and the place of the version in that.
-    defined: Option<(Object, usize)>,
+    source: Source,
+}
+
+/// Where a version is described.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Source {
+    /// In the table of kinds.
+    Table,
+    /// In a CustomResourceDefinition, at this place among its versions.
+    Definition(Object, usize),
+    /// In [`EVENT_FIELDS`].
+    Events,
 }
 
 /// How a version of a custom kind is defined.
@@ -26,24 +47,41 @@ pub struct Custom<'a> {
 
 impl From<Kind> for Resource {
     fn from(kind: Kind) -> Self {
-        Self {
-            kind,
-            defined: None,
-        }
+        let source = Source::Table;
+        Self { kind, source }
     }
 }
 
 impl Resource {
+    /// The Events of the core group, as `events.k8s.io/v1` shows them.
+    pub const EVENTS: Self = Self {
+        kind: Kind::Event,
+        source: Source::Events,
+    };
+
+    /// The resources that need no definition.
+    pub fn built_in() -> impl Iterator<Item = Self> {
+        Kind::all().map(Self::from).chain([Self::EVENTS])
+    }
+
+    /// Finds a built-in resource by the parts of its path.
+    #[must_use]
+    pub fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
+        match (group, version, plural) {
+            ("events.k8s.io", "v1", "events") => Some(Self::EVENTS),
+            _ => Kind::by_path(group, version, plural).map(Self::from),
+        }
+    }
+
     /// The versions that a CustomResourceDefinition serves.
     pub fn defined_by(definition: &Object) -> impl Iterator<Item = Self> {
-        let versions = definition.definition().into_iter().flat_map(|defined| {
+        definition.definition().into_iter().flat_map(|defined| {
             let versions = defined.versions.iter().enumerate();
-            versions.map(|(place, version)| (defined.kind, place, version.served))
-        });
-        let served = versions.filter(|(.., is_served)| *is_served);
-        served.map(|(kind, place, _)| Self {
-            kind,
-            defined: Some((definition.clone(), place)),
+            let served = versions.filter(|(_, version)| version.served);
+            served.map(|(place, _)| Self {
+                kind: defined.kind,
+                source: Source::Definition(definition.clone(), place),
+            })
         })
     }
 
@@ -53,26 +91,59 @@ impl Resource {
         self.kind
     }
 
+    fn place(&self) -> Option<(&Object, usize)> {
+        match &self.source {
+            Source::Definition(definition, place) => Some((definition, *place)),
+            Source::Table | Source::Events => None,
+        }
+    }
+
+    /// The CustomResourceDefinition of a custom kind.
+    #[must_use]
+    pub fn definition(&self) -> Option<&Object> {
+        Some(self.place()?.0)
+    }
+
+    fn defined(&self) -> Option<&Definition> {
+        self.definition()?.definition()
+    }
+
     fn defined_version(&self) -> Option<&Version> {
-        let (definition, place) = self.defined.as_ref()?;
-        definition.definition()?.versions.get(*place)
+        self.defined()?.versions.get(self.place()?.1)
     }
 
     /// How it is defined, if it is a custom one.
     #[must_use]
     pub fn custom(&self) -> Option<Custom<'_>> {
-        let (definition, place) = self.defined.as_ref()?;
+        let (definition, place) = self.place()?;
         Some(Custom {
             version: self.defined_version()?,
-            structure: definition.definition()?.structure(definition, *place)?,
+            structure: self.defined()?.structure(definition, place)?,
         })
     }
 
     /// Whether its definition is being deleted.
     #[must_use]
     pub fn is_ending(&self) -> bool {
-        let definition = self.defined.as_ref();
-        definition.is_some_and(|(definition, _)| definition.meta().deletion.is_some())
+        self.definition()
+            .is_some_and(|definition| definition.meta().deletion.is_some())
+    }
+
+    /// The warning for clients of a deprecated version.
+    #[must_use]
+    pub fn deprecation(&self) -> Option<String> {
+        let version = self.defined_version().filter(|one| one.deprecated)?;
+        let usual = || format!("{} {} is deprecated", self.api_version(), self.kind);
+        Some(version.deprecation_warning.clone().unwrap_or_else(usual))
+    }
+
+    /// The API group; empty for the core group.
+    #[must_use]
+    pub fn group(&self) -> &'static str {
+        match self.source {
+            Source::Events => "events.k8s.io",
+            Source::Table | Source::Definition(..) => self.kind.info().group,
+        }
     }
 
     /// The version: `v1`.
@@ -85,25 +156,20 @@ impl Resource {
     /// `v1`, `apps/v1`: the text of `apiVersion:`.
     #[must_use]
     pub fn api_version(&self) -> String {
-        let group = self.kind.info().group;
-        if group.is_empty() {
-            self.version().to_owned()
-        } else {
-            format!("{group}/{}", self.version())
+        match self.group() {
+            "" => self.version().to_owned(),
+            group => [group, self.version()].join("/"),
         }
     }
 
     /// The `apiVersion` in which its objects are stored.
     #[must_use]
     pub fn stored_api_version(&self) -> String {
-        let versions = self.defined.as_ref().and_then(|(definition, _)| {
-            let mut versions = definition.definition()?.versions.iter();
-            versions.find(|version| version.storage)
-        });
-        versions.map_or_else(
-            || self.api_version(),
-            |version| format!("{}/{}", self.kind.info().group, version.name),
-        )
+        let mut versions = self.defined().into_iter().flat_map(|one| &one.versions);
+        match versions.find(|version| version.storage) {
+            Some(version) => [self.group(), &version.name].join("/"),
+            None => self.kind.info().api_version(),
+        }
     }
 
     /// The subresources served.
@@ -121,6 +187,19 @@ impl Resource {
         self.subresources().contains(&subresource)
     }
 
+    /// The group, version and kind of the bodies at the path of an object, or of one of its subresources.
+    #[must_use]
+    pub fn body_kind(&self, part: Option<Subresource>) -> (&str, &str, &str) {
+        match part {
+            None | Some(Subresource::Status | Subresource::Log | Subresource::Resize) => {
+                (self.group(), self.version(), self.kind.info().name)
+            }
+            Some(Subresource::Scale) => ("autoscaling", "v1", "Scale"),
+            Some(Subresource::Eviction) => ("policy", "v1", "Eviction"),
+            Some(Subresource::Binding) => ("", "v1", "Binding"),
+        }
+    }
+
     /// Where its objects have their replica counts.
     #[must_use]
     pub fn scale_paths(&self) -> ScalePaths {
@@ -136,57 +215,117 @@ impl Resource {
     /// The name of one.
     #[must_use]
     pub fn singular(&self) -> &str {
-        let names = self.names();
-        names.map_or(self.kind.info().singular, |names| &names.singular)
+        self.defined()
+            .map_or(self.kind.info().singular, |one| &one.names.singular)
+    }
+
+    /// The `kind` of its lists.
+    #[must_use]
+    pub fn list_kind(&self) -> String {
+        match self.defined() {
+            Some(defined) => defined.names.list_kind.clone(),
+            None => format!("{}List", self.kind),
+        }
     }
 
     /// What `kubectl get` accepts besides.
     #[must_use]
     pub fn short_names(&self) -> Vec<&str> {
-        let words = |names: &'static [&'static str]| names.to_vec();
-        self.names().map_or_else(
-            || words(self.kind.info().short_names),
-            |names| names.short_names.iter().map(String::as_str).collect(),
-        )
+        match self.defined() {
+            Some(one) => one.names.short_names.iter().map(String::as_str).collect(),
+            None => self.kind.info().short_names.to_vec(),
+        }
     }
 
     /// Groups of kinds: `all`.
     #[must_use]
     pub fn categories(&self) -> Vec<&str> {
-        let words = |names: &'static [&'static str]| names.to_vec();
-        self.names().map_or_else(
-            || words(self.kind.info().categories),
-            |names| names.categories.iter().map(String::as_str).collect(),
-        )
-    }
-
-    fn names(&self) -> Option<&crate::definition::Names> {
-        let (definition, _) = self.defined.as_ref()?;
-        Some(&definition.definition()?.names)
+        match self.defined() {
+            Some(one) => one.names.categories.iter().map(String::as_str).collect(),
+            None => self.kind.info().categories.to_vec(),
+        }
     }
 
     /// What its objects are made of.
     #[must_use]
     pub fn schema(&self) -> Type<'_> {
-        let custom = self.custom();
-        custom.map_or_else(|| self.kind.schema(), |custom| custom.structure.types())
+        let schema = match self.source {
+            Source::Table => Some(self.kind.schema()),
+            Source::Events => schema::kubernetes("events.v1.Event"),
+            Source::Definition(..) => self.custom().map(|custom| custom.structure.types()),
+        };
+        schema.unwrap_or_else(Type::any)
+    }
+}
+
+/// Conversion between the versions of a kind.
+impl Resource {
+    /// The version in which writes to this one are admitted. Its fields have the names that are stored.
+    #[must_use]
+    pub fn internal(&self) -> Self {
+        match self.source {
+            Source::Events => self.kind.into(),
+            Source::Table | Source::Definition(..) => self.clone(),
+        }
     }
 
-    /// An object's value in this version.
+    /// The stored name of a field that a selector names, as `involvedObject.name` for `regarding.name`.
+    #[must_use]
+    pub fn stored_path(&self, path: &str) -> String {
+        let mut renamed = self.renamed().iter();
+        let found =
+            renamed.find_map(|(stored, own)| Some([*stored, path.strip_prefix(own)?].concat()));
+        found.unwrap_or_else(|| path.to_owned())
+    }
+
+    fn renamed(&self) -> &'static [(&'static str, &'static str)] {
+        match self.source {
+            Source::Events => &EVENT_FIELDS,
+            Source::Table | Source::Definition(..) => &[],
+        }
+    }
+
+    /// Converts a value of this version to another version of the kind.
+    pub fn convert(&self, value: &mut Value, to: &Self) {
+        let Some(fields) = value.as_object_mut().filter(|_| self != to) else {
+            return;
+        };
+        let back = self.renamed().iter().map(|(stored, own)| (*own, *stored));
+        for (old, new) in back.chain(to.renamed().iter().copied()) {
+            if let Some(value) = fields.remove(old) {
+                fields.insert(new.to_owned(), value);
+            }
+        }
+        fields.insert("apiVersion".into(), to.api_version().into());
+    }
+
+    /// An object's value in this version. A custom resource has the fields and defaults of today's schema.
     #[must_use]
     pub fn read(&self, object: &Object) -> Value {
         let mut value = object.to_value();
-        if let (Some(_), Value::Object(fields)) = (&self.defined, &mut value) {
-            fields.insert("apiVersion".into(), self.api_version().into());
+        Self::from(self.kind).convert(&mut value, self);
+        if let Some(custom) = self.custom() {
+            custom.structure.renew(&mut value);
         }
         value
     }
 
     /// Appends an object's JSON in this version.
     pub fn write(&self, object: &Object, out: &mut Vec<u8>) {
-        match self.defined {
-            Some(_) => object.write_json_as(&self.api_version(), out),
-            None => object.write_json(out),
+        let is_as_stored = match &self.source {
+            Source::Table => true,
+            Source::Events => false,
+            Source::Definition(definition, _) => {
+                let is_stored = self.defined_version().is_some_and(|one| one.storage);
+                is_stored
+                    && object.revision() > definition.revision()
+                    && object.api_version() == self.api_version()
+            }
+        };
+        if is_as_stored {
+            object.write_json(out);
+        } else {
+            out.extend_from_slice(self.read(object).to_string().as_bytes());
         }
     }
 }

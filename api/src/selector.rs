@@ -246,6 +246,13 @@ impl FieldSelector {
             .map(|r| r.value.as_str())
     }
 
+    /// The same selector with other names for its paths.
+    #[must_use]
+    pub fn renamed(mut self, name: impl Fn(&str) -> String) -> Self {
+        self.0.iter_mut().for_each(|one| one.path = name(&one.path));
+        self
+    }
+
     /// The paths that it asks for.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|requirement| requirement.path.as_str())

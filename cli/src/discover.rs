@@ -4,7 +4,7 @@
 use serde_json::Value;
 use skiff_api::definition::Definition;
 use skiff_api::json::{flag, items, text};
-use skiff_api::{CustomKind, Kind, Scope, Subresource};
+use skiff_api::{CustomKind, Kind, Resource, Scope, Subresource};
 use skiff_client::{ClientError, Request};
 
 use crate::connect::Cluster;
@@ -39,7 +39,10 @@ fn learn(group: &str, version: &str, resource: &Value) -> bool {
         let words = items(resource, pointer).iter();
         words.filter_map(Value::as_str).collect()
     };
-    if Kind::in_group(group, name).is_some() || !group.contains('.') {
+    if Kind::in_group(group, name).is_some()
+        || !group.contains('.')
+        || group == Resource::EVENTS.group()
+    {
         return false;
     }
     let parts = items(resource, "/subresources").iter();

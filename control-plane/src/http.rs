@@ -52,7 +52,7 @@ use axum::response::Response;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use hyper::body::Body as _;
-use skiff_api::{Kind, Reason, Resource};
+use skiff_api::{Reason, Resource};
 use skiff_engine::State;
 use skiff_store::Store;
 use skiff_store::watch::WatchHub;
@@ -117,7 +117,7 @@ impl Api {
         let socket = Handshake::take(&mut parts)?;
         let who = Who::of(&parts, request::now())?;
         let find = |group: &str, version: &str, plural: &str| {
-            let own = Kind::by_path(group, version, plural).map(Resource::from);
+            let own = Resource::by_path(group, version, plural);
             own.or_else(|| self.store.state().resource(group, version, plural))
         };
         let Some(route) = Route::parse(parts.uri.path(), &find) else {
@@ -153,9 +153,14 @@ impl Api {
         if !reads && answered.as_ref().is_err_and(|refused| refused.code < 500) {
             call.api.led_since(term).await?;
         }
-        match socket.filter(|_| call.verb == Verb::Watch) {
-            Some(socket) => Ok(socket.carry(answered?)),
-            None => answered,
+        let mut answer = answered.unwrap_or_else(|status| reply::status(&status));
+        reply::warn(
+            answer.headers_mut(),
+            call.target.of.deprecation().as_slice(),
+        );
+        match socket.filter(|_| call.verb == Verb::Watch && answer.status().is_success()) {
+            Some(socket) => Ok(socket.carry(answer)),
+            None => Ok(answer),
         }
     }
 
@@ -263,7 +268,7 @@ fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<R
         Route::Groups => Some(discovery::groups(headers, state)),
         Route::Group(name) => discovery::group(name, state),
         Route::Resources(version) => discovery::resources(version, state),
-        Route::OpenApiV2 => Some(openapi::legacy(headers)),
+        Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
         Route::OpenApiV3 => Some(openapi::root(state)),
         Route::OpenApiV3Of(version) => openapi::document(version, state),
         Route::Version | Route::Health | Route::Review(_) | Route::Objects(_) => None,

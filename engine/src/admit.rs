@@ -117,6 +117,9 @@ pub fn create(
     if kind.info().scope == Scope::Namespaced {
         check_namespace(kind, namespace, &name, request.state)?;
     }
+    if kind.is_custom() && of.has(Subresource::Status) {
+        map(&mut value).remove("status");
+    }
     complete(&of, &mut value);
     let rules = rules(kind);
     let owners = request.record(&of, None, None, &mut value);
@@ -136,7 +139,7 @@ pub fn create(
     let at = At::root(&value);
     metadata::validate(kind, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
-    custom::validate(&of, &at, &mut errors);
+    custom::validate(&of, None, &at, &mut errors);
     (rules.validate_among)(request.state, None, &at, &mut errors);
     security::validate_labels(kind, None, &at, &mut errors);
     errors.into_result(kind, &name)?;
@@ -156,7 +159,7 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     let kind = old.kind();
     let of = request.version_of(kind);
     check_same(&of, old, &value)?;
-    let before = as_kept(old);
+    let before = as_kept(&of, old);
     if let Some(owned) = before.get("metadata").and_then(Value::as_object) {
         metadata::restore_owned(owned, entry(&mut value, "metadata"));
     }
@@ -172,7 +175,7 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     metadata::validate_update(old, &at, &mut errors);
     metadata::validate(kind, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
-    custom::validate(&of, &at, &mut errors);
+    custom::validate(&of, Some(&before), &at, &mut errors);
     (rules.validate_update)(&At::root(&before), &at, &mut errors);
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     security::validate_labels(kind, Some(&before), &at, &mut errors);
@@ -209,6 +212,9 @@ pub fn update_status(
         metadata::restore_beside_status(kind, meta, brought);
         *meta = std::mem::take(brought);
     }
+    if kind.is_custom() {
+        complete(&of, &mut new);
+    }
     let part = Some(Subresource::Status);
     let brings_metadata = new.get("metadata") != before.get("metadata");
     let owners = request.record(&of, part, Some(&before), &mut new);
@@ -220,7 +226,7 @@ pub fn update_status(
         security::validate_labels(kind, Some(&before), &at, &mut errors);
     }
     (rules.validate_status)(&at, &mut errors);
-    custom::validate(&of, &at, &mut errors);
+    custom::validate(&of, Some(&before), &at, &mut errors);
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     errors.into_result(kind, &old.key().name)?;
     finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
@@ -228,7 +234,12 @@ pub fn update_status(
 
 /// An object in the form in which objects are kept since they are kept as Go prints them: what differs from that
 /// is nobody's change.
-fn as_kept(old: &Object) -> Value {
+fn as_kept(of: &Resource, old: &Object) -> Value {
+    if old.kind().is_custom() {
+        let mut value = of.read(old);
+        complete(of, &mut value);
+        return value;
+    }
     let mut value = old.to_value();
     // Its types were checked when it was written.
     drop(old.kind().schema().conform(&mut value));

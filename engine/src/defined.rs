@@ -13,8 +13,8 @@ impl State {
     /// The kind that a path of the API names, in the version that it names.
     #[must_use]
     pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<Resource> {
-        if let Some(kind) = Kind::by_path(group, version, plural) {
-            return Some(kind.into());
+        if let Some(resource) = Resource::by_path(group, version, plural) {
+            return Some(resource);
         }
         let name = format!("{plural}.{group}");
         let definition = self.get(&Key::cluster(Kind::CustomResourceDefinition, &name))?;
@@ -25,8 +25,7 @@ impl State {
     /// Every kind in each of its versions.
     pub fn resources(&self) -> impl Iterator<Item = Resource> {
         let defined = self.list(Kind::CustomResourceDefinition, None);
-        let own = Kind::all().map(Resource::from);
-        own.chain(defined.flat_map(Resource::defined_by))
+        Resource::built_in().chain(defined.flat_map(Resource::defined_by))
     }
 
     /// Every kind of which there may be objects.

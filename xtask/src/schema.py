@@ -7,7 +7,9 @@ from pathlib import Path
 
 # Whose fields are wanted; the types that they use come along.
 ROOTS = """
-apiextensions.v1.CustomResourceDefinition apps.v1.Deployment apps.v1.ReplicaSet authorization.v1.SelfSubjectAccessReview
+admissionregistration.v1.MutatingWebhookConfiguration admissionregistration.v1.ValidatingWebhookConfiguration
+apiextensions.v1.CustomResourceDefinition events.v1.Event
+apps.v1.Deployment apps.v1.ReplicaSet authorization.v1.SelfSubjectAccessReview
 authorization.v1.SelfSubjectRulesReview autoscaling.v1.Scale coordination.v1.Lease core.v1.Binding
 core.v1.ConfigMap core.v1.Endpoints core.v1.Event core.v1.Namespace core.v1.Node core.v1.Pod core.v1.Secret
 core.v1.Service core.v1.ServiceAccount discovery.v1.EndpointSlice meta.v1.DeleteOptions networking.v1.Ingress

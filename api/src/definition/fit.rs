@@ -26,6 +26,12 @@ impl Structure {
         Ok(unknown)
     }
 
+    /// Prunes and completes a stored object, which may be older than the schema.
+    pub fn renew(&self, object: &mut Value) {
+        prune(&self.schema, object, Place::Root, true, &mut Vec::new());
+        self.complete(object);
+    }
+
     /// Fills in the schema's defaults, and drops fields that are null and may not be.
     pub fn complete(&self, object: &mut Value) {
         complete(&self.schema, object, true);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::schema::{Schema, Type, of_openapi};
 
 /// The size of a compiled pattern, in bytes, at most: much more than any that people write.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
+const PATTERN_BYTES_MAX: usize = 4 << 20;
 
 /// What objects of a version of a custom kind are made of.
 #[derive(Debug)]
@@ -51,9 +51,52 @@ impl Structure {
 /// # Errors
 /// If it is no regular expression, or too large a one.
 pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(text)
+    RegexBuilder::new(&from_go(text))
         .size_limit(PATTERN_BYTES_MAX)
         .build()
+}
+
+/// Spells a pattern of Go's `regexp` for the crate `regex`. In Go, classes such as `\w` are ASCII, brackets and
+/// operators within a class are plain characters, and so is a brace that begins no repetition.
+fn from_go(pattern: &str) -> String {
+    let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
+    while let Some(first) = rest.chars().next() {
+        let up_to = |end: &str| rest.find(end).map(|place| place + end.len());
+        let len = match first {
+            '\\' if rest
+                .get(1..3)
+                .is_some_and(|next| ["p{", "P{", "x{"].contains(&next)) =>
+            {
+                up_to("}")
+            }
+            '\\' => Some(rest.chars().take(2).map(char::len_utf8).sum()),
+            '[' if in_class && rest.starts_with("[:") => up_to(":]"),
+            '[' if !in_class => ["[]", "[^]"]
+                .into_iter()
+                .find(|start| rest.starts_with(start))
+                .map(str::len),
+            _ => None,
+        };
+        let token;
+        (token, rest) = rest.split_at(len.unwrap_or(first.len_utf8()));
+        out.push_str(match token {
+            r"\d" => "[[:digit:]]",
+            r"\D" => "[[:^digit:]]",
+            r"\w" => "[[:word:]]",
+            r"\W" => "[[:^word:]]",
+            r"\s" => "[[:space:]]",
+            r"\S" => "[[:^space:]]",
+            r"\<" => "<",
+            r"\>" => ">",
+            "[" if in_class => r"\[",
+            "&" => r"\&",
+            "~" => r"\~",
+            "{" if !rest.starts_with(|next: char| next.is_ascii_digit()) => r"\{",
+            other => other,
+        });
+        in_class = (in_class || first == '[') && token != "]";
+    }
+    out
 }
 
 fn collect(schema: &Value, patterns: &mut HashMap<String, Regex>) {
@@ -69,5 +112,27 @@ fn collect(schema: &Value, patterns: &mut HashMap<String, Regex>) {
         }
         Value::Array(items) => items.iter().for_each(|inner| collect(inner, patterns)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_mean_what_they_mean_in_go() {
+        let cases = [
+            (r"^[\w-.]{1,253}$", "a-b.c", "ä"),
+            (r"^\d+$", "12", "١"),
+            (r"^[[a]+$", "[a", "]"),
+            (r"^[^][]+$", "a", "["),
+            (r"^[a&&b]$", "&", "c"),
+            (r"^{{\s*\<x\>}}$", "{{ <x>}}", "x"),
+            (r"^[\p{L}[:digit:]]+$", "ä1", "-"),
+        ];
+        for (text, good, bad) in cases {
+            let read = pattern(text).unwrap();
+            assert!(read.is_match(good) && !read.is_match(bad), "{text}");
+        }
     }
 }

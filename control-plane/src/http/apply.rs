@@ -25,8 +25,9 @@ const TRIES: usize = 4;
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let (key, part) = (call.key()?, call.target.subresource);
     let (config, warnings) = config(call, body).await?;
+    let internal = call.target.of.internal();
     let scope = Scope {
-        of: &call.target.of,
+        of: &internal,
         part,
         at: now(),
     };
@@ -38,7 +39,8 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
     for _ in 0..TRIES {
         let exists = call.api.store.state().get(&key).is_some();
         let (tried, missed) = if exists || part.is_some() {
-            let changed = change::change(call, Vec::new(), |old, told| {
+            let changed = change::change(call, Vec::new(), |mut old, told| {
+                call.target.of.convert(&mut old, &internal);
                 let value = applied(Some(old), &config, &request)?;
                 told.clone_from(&warnings);
                 if part.is_none() {
@@ -135,10 +137,12 @@ fn of_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
         let value = at(scale, &format!("/metadata/{name}"));
         (name.to_owned(), value.clone())
     });
-    Ok(json!({
+    let mut config = json!({
         "apiVersion": of.api_version(),
         "kind": of.kind().info().name,
         "metadata": Map::from_iter(metadata),
-        "spec": {"replicas": at(scale, "/spec/replicas")},
-    }))
+    });
+    let replicas = at(scale, "/spec/replicas").clone();
+    of.scale_paths().set_replicas(&mut config, replicas);
+    Ok(config)
 }

@@ -169,6 +169,7 @@ impl FieldValidation {
 }
 
 /// Brings a whole object into the form of its kind, without unknown fields; returns the warnings about them.
+/// The object is in the [`Resource::internal`] version afterwards.
 ///
 /// # Errors
 /// 400 for a wrong type, and with `Strict` for unknown fields.
@@ -192,18 +193,19 @@ pub(crate) fn check_part(
     check_by(Type::conform_part, of, value, validation)
 }
 
-fn check_by(
-    conform: fn(Type<'static>, &mut Value) -> Result<Vec<String>, WrongType>,
-    of: &Resource,
+fn check_by<'s>(
+    conform: fn(Type<'s>, &mut Value) -> Result<Vec<String>, WrongType>,
+    of: &'s Resource,
     value: &mut Value,
     validation: FieldValidation,
 ) -> Result<Vec<String>, Refused> {
     expect_type(of, value)?;
     let unknown = match of.custom() {
         Some(custom) => custom.structure.prune(value),
-        None => conform(of.kind().schema(), value),
+        None => conform(of.schema(), value),
     };
     let unknown = unknown.map_err(|wrong| bad(cannot_be_handled(of, &wrong.to_string())))?;
+    of.convert(value, &of.internal());
     let words = unknown
         .iter()
         .map(|path| format!("unknown field \"{path}\""));

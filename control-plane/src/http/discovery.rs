@@ -149,7 +149,7 @@ impl Groups {
     fn of(state: &State, wanted: impl Fn(&str) -> bool) -> Self {
         let mut groups = Self(Vec::new());
         for of in state.resources() {
-            let group = of.kind().info().group;
+            let group = of.group();
             if wanted(group) {
                 groups.version(group, of.version()).push(of.clone());
             }
@@ -273,7 +273,7 @@ fn verbs(kind: Kind) -> Vec<&'static str> {
 
 fn subresource(of: &Resource, part: Subresource) -> Value {
     let info = of.kind().info();
-    let (group, version, kind) = response_kind(of, part);
+    let (group, version, kind) = of.body_kind(Some(part));
     let mut value = json!({
         "name": format!("{}/{}", info.plural, part.path()),
         "singularName": "",
@@ -281,24 +281,11 @@ fn subresource(of: &Resource, part: Subresource) -> Value {
         "kind": kind,
         "verbs": subresource_verbs(part),
     });
-    if (group, version) != (info.group, of.version()) {
+    if (group, version) != (of.group(), of.version()) {
         set(&mut value, "group", group);
         set(&mut value, "version", version);
     }
     value
-}
-
-/// The group, version and kind that a subresource speaks.
-fn response_kind(of: &Resource, part: Subresource) -> (&str, &str, &str) {
-    let info = of.kind().info();
-    match part {
-        Subresource::Status | Subresource::Log | Subresource::Resize => {
-            (info.group, of.version(), info.name)
-        }
-        Subresource::Scale => ("autoscaling", "v1", "Scale"),
-        Subresource::Eviction => ("policy", "v1", "Eviction"),
-        Subresource::Binding => ("", "v1", "Binding"),
-    }
 }
 
 const fn subresource_verbs(part: Subresource) -> &'static [&'static str] {
@@ -346,14 +333,14 @@ fn aggregated_resource(of: &Resource) -> Value {
     let info = of.kind().info();
     let mut value = json!({
         "resource": info.plural,
-        "responseKind": {"group": info.group, "version": of.version(), "kind": info.name},
+        "responseKind": {"group": of.group(), "version": of.version(), "kind": info.name},
         "scope": info.scope.word(),
         "singularResource": of.singular(),
         "verbs": verbs(of.kind()),
     });
     add_names(of, &mut value);
     let parts = of.subresources().iter().map(|part| {
-        let (group, version, kind) = response_kind(of, *part);
+        let (group, version, kind) = of.body_kind(Some(*part));
         json!({
             "subresource": part.path(),
             "responseKind": {"group": group, "version": version, "kind": kind},

@@ -69,7 +69,7 @@ impl Encoder {
         match self.form {
             Form::Plain => {
                 out.extend_from_slice(b",\"kind\":");
-                string(&format!("{}List", self.of.kind().info().name), out);
+                string(&self.of.list_kind(), out);
             }
             Form::Metadata(_) => {
                 out.extend_from_slice(b",\"kind\":\"PartialObjectMetadataList\"");

@@ -41,6 +41,7 @@ impl Filter {
             .map_err(|err| bad("labelSelector", err.to_string()))?;
         let fields = FieldSelector::parse(query.get("fieldSelector").unwrap_or(""))
             .map_err(|err| bad("fieldSelector", err.to_string()))?;
+        let fields = fields.renamed(|path| target.of.stored_path(path));
         fields::check(&target.of, &fields)?;
         Ok(Self {
             kind: target.kind(),

@@ -5,11 +5,13 @@
 mod types;
 mod v2;
 
+use std::collections::BTreeMap;
+
 use axum::response::Response;
 use http::header::ACCEPT;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Map, Value, json};
-use skiff_api::{Kind, Resource, Scope};
+use skiff_api::{Resource, Scope};
 use skiff_engine::State;
 
 use super::path::GroupVersion;
@@ -21,20 +23,20 @@ const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-types");
 
 /// `/openapi/v3`: where the documents are.
 pub(super) fn root(state: &State) -> Response {
-    let mut paths = Map::new();
+    // The revisions of a group's definitions tell its documents apart.
+    let mut revisions = BTreeMap::<String, u64>::new();
     for of in state.resources() {
-        let path = prefix(&of);
-        let path = path.trim_start_matches('/');
-        // Definitions change while a server runs.
-        let definitions = state.list(Kind::CustomResourceDefinition, None);
-        let revisions = definitions.map(|definition| definition.revision().0);
-        let newest = revisions
-            .filter(|_| of.kind().is_custom())
-            .max()
-            .unwrap_or(0);
-        let url = format!("/openapi/v3/{path}?hash={HASH}-{newest}");
-        paths.insert(path.to_owned(), json!({"serverRelativeURL": url}));
+        let revision = of.definition().map_or(0, |one| one.revision().0);
+        *revisions.entry(prefix(&of)).or_default() += revision;
     }
+    let paths = revisions.iter().map(|(path, revisions)| {
+        let url = format!("/openapi/v3{path}?hash={HASH}-{revisions}");
+        (
+            path.trim_start_matches('/'),
+            json!({"serverRelativeURL": url}),
+        )
+    });
+    let paths: BTreeMap<_, _> = paths.collect();
     reply::value(StatusCode::OK, &json!({"paths": paths}))
 }
 
@@ -42,7 +44,7 @@ pub(super) fn root(state: &State) -> Response {
 pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response> {
     let served = state
         .resources()
-        .filter(|of| of.kind().info().group == version.group && of.version() == version.version);
+        .filter(|of| of.group() == version.group && of.version() == version.version);
     let served: Vec<Resource> = served.collect();
     let mut paths = Map::new();
     for of in &served {
@@ -65,12 +67,12 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
 }
 
 /// `/openapi/v2`: the same facts as protobuf, which is all that old kubectls read, or as JSON.
-pub(super) fn legacy(headers: &HeaderMap) -> Response {
+pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
     let accept = headers
         .get(ACCEPT)
         .and_then(|value| value.to_str().ok())
         .unwrap_or("");
-    let definitions = types::definitions(Edition::Two, Kind::all().map(Resource::from));
+    let definitions = types::definitions(Edition::Two, state.resources());
     if accept.trim() == "application/json" {
         let info = json!({"title": "Kubernetes", "version": "v1.33.0"});
         let document =
@@ -79,12 +81,16 @@ pub(super) fn legacy(headers: &HeaderMap) -> Response {
     }
     // Not the type that kubectl asks for: its own parser of media types refuses the "@" in it.
     let media = HeaderValue::from_static("application/octet-stream");
-    reply::full(StatusCode::OK, media, v2::document(&definitions))
+    reply::full(
+        StatusCode::OK,
+        media,
+        v2::document(&definitions, state.resources()),
+    )
 }
 
 /// `/api/v1`, `/apis/apps/v1`.
 fn prefix(of: &Resource) -> String {
-    if of.kind().info().group.is_empty() {
+    if of.group().is_empty() {
         format!("/api/{}", of.version())
     } else {
         format!("/apis/{}", of.api_version())
@@ -109,7 +115,7 @@ fn operation(of: &Resource, action: &str) -> Value {
         "responses": {"200": {"description": "OK"}},
         "x-kubernetes-action": action,
         "x-kubernetes-group-version-kind": {
-            "group": info.group, "version": of.version(), "kind": info.name,
+            "group": of.group(), "version": of.version(), "kind": info.name,
         },
     })
 }

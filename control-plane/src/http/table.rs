@@ -23,5 +23,5 @@ pub(super) fn write_columns(of: &Resource, out: &mut Vec<u8>) {
 
 /// Appends the cells of an object, one for each column.
 pub(super) fn write_cells(of: &Resource, object: &Object, now: Millis, out: &mut Vec<u8>) {
-    serialize(&cells(of, &object.to_value(), now), out);
+    serialize(&cells(of, &of.internal().read(object), now), out);
 }

@@ -12,7 +12,7 @@ use http::StatusCode;
 use rand::Rng as _;
 use skiff_api::{Object, Reason, Revision, Status};
 use skiff_engine::Change;
-use skiff_store::watch::Watch;
+use skiff_store::watch::{Interest, Watch};
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
@@ -67,6 +67,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
         Ok(watch) => watch,
         Err(expired) => return Ok(refused(&expired.to_string())),
     };
+    let redefined = Redefined::of(call);
     let lasts = || Duration::from_secs(rand::rng().random_range(LASTS_SECONDS));
     let now = Instant::now();
     let watching = Watching {
@@ -78,6 +79,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
         bookmark_at: options.bookmarks.then(|| now + BOOKMARKS),
         ends_at: now + options.timeout.unwrap_or_else(lasts),
         cut_off,
+        redefined,
         over: false,
     };
     let chunks = stream::unfold(watching, |mut watching| async move {
@@ -111,7 +113,37 @@ struct Watching {
     ends_at: Instant,
     /// Turns true when this server hears nothing from the others any more: nothing would come.
     cut_off: Receiver<bool>,
+    redefined: Option<Redefined>,
     over: bool,
+}
+
+/// Tells when the definition of a custom kind changes or goes. Watches of the kind end then, as in Kubernetes.
+struct Redefined(Watch);
+
+impl Redefined {
+    fn of(call: &Call) -> Option<Self> {
+        let interest = Interest::Object(call.target.of.definition()?.key().clone());
+        let now = call.api.store.state().revision();
+        call.api.hub.watch(interest, now).ok().map(Self)
+    }
+
+    /// Never ends for a built-in kind. A definition that is being deleted still has objects to tell of.
+    async fn happened(this: Option<&mut Self>) {
+        let Some(Self(watch)) = this else {
+            return std::future::pending().await;
+        };
+        while let Some(Change {
+            was: Some(was),
+            now: Some(now),
+            ..
+        }) = watch.next().await
+        {
+            let (was, now) = (was.meta(), now.meta());
+            if now.deletion.is_none() && now.generation != was.generation {
+                return;
+            }
+        }
+    }
 }
 
 impl Watching {
@@ -163,6 +195,7 @@ impl Watching {
                     error("too old resource version: the watch fell behind", out);
                 }
             },
+            () = Redefined::happened(self.redefined.as_mut()) => self.over = true,
         }
         // What waits already goes out with it.
         while !self.over && !out.is_empty() && out.len() < CHUNK {

@@ -6,6 +6,7 @@ use skiff_api::{Kind, Millis, Object, Reason, Status};
 
 use super::identity::check_life;
 use super::{Request, entry, finish, metadata};
+use crate::kinds::CLEANUP;
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
@@ -132,7 +133,13 @@ pub fn delete(
         return Err(Status::forbidden(key.kind, &key.name, why));
     }
     let mut value = old.to_value();
-    let finalizers = finalizers(old, options.propagation);
+    let mut finalizers = finalizers(old, options.propagation);
+    if key.kind == Kind::CustomResourceDefinition
+        && old.meta().deletion.is_none()
+        && !finalizers.contains(&CLEANUP.into())
+    {
+        finalizers.push(CLEANUP.into());
+    }
     let grace = grace_seconds(old, &value, options);
     if grace == 0 && finalizers.is_empty() && !holds_namespace(key.kind, &value) {
         return Ok(Deletion::Now);

@@ -90,14 +90,12 @@ fn restore(old: &Map<String, Value>, meta: &mut Map<String, Value>, fields: &[&s
 /// Counts a change of what is wished for: of everything but metadata and a status that is written by itself.
 pub(super) fn count_generation(of: &Resource, old: &Object, before: &Value, value: &mut Value) {
     let has_status = of.has(Subresource::Status);
-    let wish = |value: &Value| {
-        let mut value = value.clone();
-        if let Value::Object(fields) = &mut value {
-            fields.retain(|name, _| name != "metadata" && !(has_status && name == "status"));
-        }
-        value
-    };
-    if old.meta().generation > 0 && wish(before) != wish(value) {
+    let wish = |object| At::root(object).entries();
+    let is_wish =
+        |(name, _): &(&str, &Value)| *name != "metadata" && !(has_status && *name == "status");
+    let is_counted =
+        old.meta().generation > 0 && wish(before).filter(is_wish).ne(wish(value).filter(is_wish));
+    if is_counted {
         let generation = old.meta().generation.saturating_add(1);
         entry(value, "metadata").insert("generation".into(), generation.into());
     }

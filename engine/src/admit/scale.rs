@@ -3,8 +3,10 @@
 use serde_json::{Value, json};
 use skiff_api::{Cause, Object, Reason, Resource, Revision, Status, Subresource};
 
+use super::field::{At, Errors};
 use super::identity::check_same_life;
-use super::{Request, field, finish_with, map, metadata};
+use super::{Request, field, finish_with, metadata};
+use crate::kinds::custom;
 
 /// The Scale of an object that has one.
 #[must_use]
@@ -62,12 +64,10 @@ pub fn scale(old: &Object, value: Value, request: &Request<'_>) -> Result<Object
     let before = old.to_value();
     let mut new = before.clone();
     let of = request.version_of(old.kind());
-    let path = of.scale_paths().spec_replicas_path;
-    let mut place = &mut new;
-    for field in path.split('.').filter(|field| !field.is_empty()) {
-        place = map(place).entry(field).or_insert(Value::Null);
-    }
-    *place = replicas.into();
+    of.scale_paths().set_replicas(&mut new, replicas.into());
+    let mut errors = Errors::default();
+    custom::validate(&of, Some(&before), &At::root(&new), &mut errors);
+    errors.into_result(old.kind(), &old.key().name)?;
     let part = Some(Subresource::Scale);
     let owners = request.record(&of, part, Some(&before), &mut new);
     metadata::count_generation(&of, old, &before, &mut new);

@@ -3,15 +3,11 @@
 use serde_json::Value;
 use skiff_api::definition::{Structure, Version};
 use skiff_api::jsonpath::{Path, shown};
-use skiff_api::{Millis, Resource};
+use skiff_api::{Custom, Millis, Resource};
 
 use super::column::{AGE, Heading, NAME};
 use super::{PLAIN, Rules, age};
 use crate::admit::field::{At, Errors};
-
-/// Lists and maps in each other that are looked at. A schema that is made of itself does not exist, but one value may
-/// be looked at by several parts of a schema.
-const DEPTH_MAX: usize = 64;
 
 pub(super) static RULES: Rules = Rules {
     counts_generations: true,
@@ -53,43 +49,33 @@ pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value
     [name].into_iter().chain(own).chain(age).collect()
 }
 
-/// Checks an object by the schema of its version, if it is a custom resource.
-pub(crate) fn validate(of: &Resource, object: &At<'_, '_>, errors: &mut Errors) {
-    let Some(custom) = of.custom() else {
-        return;
-    };
-    let schema = &custom.structure.schema;
-    let check = Check {
-        structure: custom.structure,
-        depth: 0,
-    };
-    // What every object has is checked for every object.
-    for (name, _) in object.entries() {
-        let own = schema.get("properties").and_then(|known| known.get(name));
-        if let (false, Some(schema)) = (["apiVersion", "kind", "metadata"].contains(&name), own) {
-            check.value(schema, &object.field(name), errors);
-        }
+/// Checks an object by the schema of its version, if it is a custom resource. Values that an update leaves as they
+/// are pass ("ratcheting" in Kubernetes), so that an object can be finalized after its schema has become stricter.
+pub(crate) fn validate(
+    of: &Resource,
+    old: Option<&Value>,
+    object: &At<'_, '_>,
+    errors: &mut Errors,
+) {
+    if let Some(Custom { structure, .. }) = of.custom() {
+        Check { structure, old }.value(&structure.schema, object, errors);
     }
-    check.required(schema, object, errors);
-    check.alternatives(schema, object, errors);
 }
 
 #[derive(Clone, Copy)]
 struct Check<'a> {
     structure: &'a Structure,
-    depth: usize,
+    /// The value at the same place before the update.
+    old: Option<&'a Value>,
 }
 
 impl Check<'_> {
     /// Checks what is at a place; nothing if there is nothing.
     fn value(self, schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
-        let Some(value) = at.value().filter(|_| self.depth < DEPTH_MAX) else {
+        let Some(value) = at.value().filter(|value| self.old != Some(*value)) else {
             return;
         };
-        let below = Self {
-            depth: self.depth + 1,
-            ..self
-        };
+        let below = Self { old: None, ..self };
         if let Some(wanted) = wrong_type(schema, value) {
             let found = type_of(value);
             let why = format!("{at} in body must be of type {wanted}: {found:?}");
@@ -113,12 +99,13 @@ impl Check<'_> {
                     errors,
                     "properties",
                 );
-                below.required(schema, at, errors);
+                required(schema, at, errors);
                 for (name, _) in at.entries() {
                     let own = schema.get("properties").and_then(|known| known.get(name));
                     let each = schema.get("additionalProperties");
                     if let Some(schema) = own.or(each.filter(|each| each.is_object())) {
-                        below.value(schema, &at.field(name), errors);
+                        let old = self.old.and_then(|old| old.get(name));
+                        Self { old, ..self }.value(schema, &at.field(name), errors);
                     }
                 }
             }
@@ -154,16 +141,6 @@ impl Check<'_> {
         }
     }
 
-    fn required(self, schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
-        let names = schema.get("required").and_then(Value::as_array);
-        for name in names.into_iter().flatten().filter_map(Value::as_str) {
-            let given = at.value().and_then(|value| value.get(name));
-            if given.is_none() {
-                errors.required(&at.field(name), "");
-            }
-        }
-    }
-
     /// Checks the parts of a schema that a value must have in common with others, or must not.
     fn alternatives(self, schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
         let all = |name: &str| schema.get(name).and_then(Value::as_array);
@@ -195,6 +172,16 @@ impl Check<'_> {
                 at,
                 &format!("{at} in body must not validate the schema (not)"),
             );
+        }
+    }
+}
+
+fn required(schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
+    let names = schema.get("required").and_then(Value::as_array);
+    for name in names.into_iter().flatten().filter_map(Value::as_str) {
+        let given = at.value().and_then(|value| value.get(name));
+        if given.is_none() {
+            errors.required(&at.field(name), "");
         }
     }
 }
@@ -289,7 +276,7 @@ fn list(schema: &Value, items: &[Value], at: &At<'_, '_>, errors: &mut Errors) {
     if !matches!(kind, Some("set" | "map")) {
         return;
     }
-    let mut seen = std::collections::HashSet::new();
+    let mut seen = std::collections::BTreeSet::new();
     for item in at.each() {
         let key = item.value().map(own).unwrap_or_default();
         if !seen.insert(key.to_string()) {
@@ -423,7 +410,7 @@ mod tests {
         for (spec, expected) in cases {
             let value = json!({"spec": spec});
             let mut errors = Errors::default();
-            validate(&of, &At::root(&value), &mut errors);
+            validate(&of, None, &At::root(&value), &mut errors);
             let found = errors.into_result(Kind::Pod, "w").err();
             let causes = found
                 .and_then(|status| status.details)

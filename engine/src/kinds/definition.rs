@@ -5,7 +5,7 @@ mod schema;
 
 use serde_json::{Value, json};
 use skiff_api::definition::Definition;
-use skiff_api::json::{at, text};
+use skiff_api::json::{at, items, text};
 use skiff_api::jsonpath::Path;
 use skiff_api::{Kind, Object};
 
@@ -25,7 +25,7 @@ pub(super) static RULES: Rules = Rules {
     default,
     first_status: |definition| Some(first_status(definition)),
     keep: |before, definition| {
-        if holds(before) {
+        if holds(before) && !at(before, "/metadata/deletionTimestamp").is_null() {
             hold(definition);
         }
     },
@@ -67,9 +67,6 @@ fn default(definition: &mut Value) {
     let names = map(spec.entry("names").or_insert(Value::Null));
     fill(names, "singular", kind.to_ascii_lowercase());
     fill(names, "listKind", format!("{kind}List"));
-    if at(definition, "/metadata/deletionTimestamp").is_null() {
-        hold(definition);
-    }
     if !at(definition, "/status/conditions").is_null() {
         let (names, stored) = accepted(definition);
         let status = entry(definition, "status");
@@ -88,13 +85,9 @@ fn hold(definition: &mut Value) {
     if holds(definition) {
         return;
     }
-    let finalizers = entry(definition, "metadata")
-        .entry("finalizers")
-        .or_insert(Value::Null);
-    match finalizers {
-        Value::Array(all) => all.push(CLEANUP.into()),
-        none => *none = json!([CLEANUP]),
-    }
+    let mut finalizers = items(definition, "/metadata/finalizers").to_vec();
+    finalizers.push(CLEANUP.into());
+    entry(definition, "metadata").insert("finalizers".into(), finalizers.into());
 }
 
 /// The names, and the versions in which there may be objects.
@@ -206,6 +199,7 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
         for column in version.field("additionalPrinterColumns").each() {
             path(&column.field("jsonPath"), errors);
         }
+        scale(&version.field("subresources").field("scale"), errors);
         for field in version.field("selectableFields").each() {
             path(&field.field("jsonPath"), errors);
         }
@@ -235,6 +229,22 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
             errors.forbidden(&strategy, why);
         }
         _ => errors.not_supported(&strategy, &["None", "Webhook"]),
+    }
+}
+
+fn scale(paths: &At<'_, '_>, errors: &mut Errors) {
+    /// Fields in a path at most: each is a level of the scaled object.
+    const DEPTH_MAX: usize = 32;
+    for (name, part) in [
+        ("specReplicasPath", "spec"),
+        ("statusReplicasPath", "status"),
+    ] {
+        let path = paths.field(name);
+        let fits = path.text().starts_with(&format!(".{part}."))
+            && path.text().split('.').count() <= DEPTH_MAX;
+        if paths.exists() && !fits {
+            errors.invalid(&path, &format!("should be a json path under .{part}"));
+        }
     }
 }
 

@@ -48,7 +48,7 @@ impl Operation {
     }
 }
 
-/// Reads `managedFields`. Entries of another version than the one that is served tell nothing of the object's
+/// Reads `managedFields`. Entries of another API group than `version`'s tell nothing of the object's
 /// fields: they are left out.
 ///
 /// # Errors
@@ -75,7 +75,7 @@ pub(super) fn read(entries: &Value, version: &str) -> Result<Vec<Entry>, Malform
             subresource: text("subresource").to_owned(),
         };
         let time = text("time").to_owned();
-        let is_served = text("apiVersion") == version;
+        let is_served = group(text("apiVersion")) == group(version);
         Ok(is_served.then_some(Entry {
             manager,
             time,
@@ -83,6 +83,10 @@ pub(super) fn read(entries: &Value, version: &str) -> Result<Vec<Entry>, Malform
         }))
     });
     read.filter_map(Result::transpose).collect()
+}
+
+fn group(api_version: &str) -> &str {
+    api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
 /// Writes `managedFields` as JSON: appliers first, then the oldest first; `None` if there is nothing to say.

@@ -2,6 +2,7 @@
 //! that merge (`x-kubernetes-…`). Made anew for each request, and without descriptions.
 
 use serde_json::{Map, Value, json};
+use skiff_api::json::{entries, flag};
 use skiff_api::schema::{Field, ListKind, Merge, Node, Type};
 use skiff_api::{Kind, Resource};
 
@@ -43,7 +44,7 @@ pub(super) fn definitions(
         let info = of.kind().info();
         let name = match (of.custom(), of.schema().node()) {
             (Some(custom), _) => {
-                let reversed: Vec<&str> = info.group.rsplit('.').collect();
+                let reversed: Vec<&str> = of.group().rsplit('.').collect();
                 let name = format!("{}.{}.{}", reversed.join("."), of.version(), info.name);
                 types.refer(&name, |types| types.custom(&custom.structure.schema));
                 name
@@ -55,7 +56,7 @@ pub(super) fn definitions(
             }
             (None, _) => continue,
         };
-        let own = json!({"group": info.group, "version": of.version(), "kind": info.name});
+        let own = json!({"group": of.group(), "version": of.version(), "kind": info.name});
         if let Some(Value::Object(found)) = types.found.get_mut(&name) {
             found.insert("x-kubernetes-group-version-kind".to_owned(), json!([own]));
         }
@@ -137,7 +138,13 @@ impl Types {
 
     /// A custom resource: its schema as its definition has it, with what every object has.
     fn custom(&mut self, schema: &Value) -> Value {
-        let mut whole = schema.clone();
+        let mut whole = match self.edition {
+            Edition::Two => for_edition_two(schema),
+            Edition::Three => schema.clone(),
+        };
+        if self.edition == Edition::Two && whole.get("properties").is_none() {
+            return json!({"type": "object"});
+        }
         let common = Kind::ConfigMap.schema();
         for name in ["apiVersion", "kind", "metadata"] {
             let described = common.field(name).map(|(_, of)| self.describe(of));
@@ -190,6 +197,29 @@ impl Types {
         }
         described
     }
+}
+
+/// The types of a custom resource's schema. Where version 2 has no word for what is allowed, anything is: clients that
+/// check by it must refuse no valid object.
+fn for_edition_two(schema: &Value) -> Value {
+    let open = [
+        "/nullable",
+        "/x-kubernetes-preserve-unknown-fields",
+        "/x-kubernetes-embedded-resource",
+    ];
+    if open.iter().any(|mark| flag(schema, mark)) {
+        return json!({});
+    }
+    let parts = entries(schema, "").filter_map(|(name, part)| match name {
+        "type" | "format" => Some((name, part.clone())),
+        "items" | "additionalProperties" => Some((name, for_edition_two(part))),
+        "properties" => {
+            let fields = entries(part, "").map(|(name, field)| (name, for_edition_two(field)));
+            Some((name, fields.collect()))
+        }
+        _ => None,
+    });
+    parts.collect()
 }
 
 /// Adds what only Kubernetes says of a type.

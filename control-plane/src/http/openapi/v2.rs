@@ -2,7 +2,7 @@
 //! it: that patches take `dryRun`, and the types. Field numbers are those of gnostic's `OpenAPIv2.proto`.
 
 use serde_json::{Map, Value};
-use skiff_api::{Kind, KindInfo};
+use skiff_api::Resource;
 
 use super::collection_path;
 
@@ -37,15 +37,18 @@ const SCHEMA_VENDOR_EXTENSION: u8 = 31;
 const INNER: u8 = 1;
 
 /// The document's bytes, with types as they stand in the JSON form.
-pub(super) fn document(definitions: &Map<String, Value>) -> Vec<u8> {
+pub(super) fn document(
+    definitions: &Map<String, Value>,
+    served: impl Iterator<Item = Resource>,
+) -> Vec<u8> {
     let info = Message::default()
         .text(INFO_TITLE, "Kubernetes")
         .text(INFO_VERSION, "v1.33.0");
-    let paths = Kind::all().fold(Message::default(), |paths, kind| {
-        let name = format!("{}/{{name}}", collection_path(&kind.into()));
+    let paths = served.fold(Message::default(), |paths, of| {
+        let name = format!("{}/{{name}}", collection_path(&of));
         let path = Message::default()
             .text(NAMED_NAME, &name)
-            .message(NAMED_VALUE, &path(kind.info()));
+            .message(NAMED_VALUE, &path(&of));
         paths.message(PATHS_PATH, &path)
     });
     Message::default()
@@ -103,10 +106,12 @@ fn extension(name: &str, yaml: &str) -> Message {
         .message(NAMED_VALUE, &Message::default().text(ANY_YAML, yaml))
 }
 
-fn path(info: &KindInfo) -> Message {
+fn path(of: &Resource) -> Message {
     let kind = format!(
         "{{group: \"{}\", version: \"{}\", kind: \"{}\"}}",
-        info.group, info.version, info.name
+        of.group(),
+        of.version(),
+        of.kind()
     );
     let extension = extension("x-kubernetes-group-version-kind", &kind);
     let patch = ["dryRun", "fieldManager", "fieldValidation"]

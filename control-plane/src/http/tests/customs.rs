@@ -216,3 +216,67 @@ async fn a_definition_waits_for_its_objects() {
     server.patch(&path, "merge-patch", freed).await.is(200);
     server.get(&path).await.is(200);
 }
+
+#[tokio::test]
+async fn stored_objects_outlive_changes_of_their_definition() {
+    let server = server().await;
+    let mut old = widget("a", json!({"colour": "red"}));
+    old["status"] = json!({"size": 1});
+    assert_eq!(server.post(WIDGETS, old).await.is(201).get("status"), None);
+    let watch = server
+        .raw(request(Method::GET, &format!("{WIDGETS}?watch=1"), ""))
+        .await;
+    let fields = "/spec/versions/1/schema/openAPIV3Schema/properties/spec/properties";
+    let add = |path: &str, value: Value| json!({"op": "add", "path": path, "value": value});
+    let patch = json!([
+        add(&format!("{fields}/colour/enum"), json!(["blue"])),
+        add(
+            &format!("{fields}/shape"),
+            json!({"type": "string", "default": "round"})
+        ),
+        add("/spec/versions/0/storage", true.into()),
+        add("/spec/versions/1/storage", false.into()),
+        add("/spec/versions/1/deprecated", true.into()),
+    ]);
+    let path = format!("{DEFINITIONS}/widgets.http.test");
+    server.patch(&path, "json-patch", patch).await.is(200);
+    watch.into_body().collect().await.expect("the watch ends");
+    let read = server.get(&at("a")).await;
+    assert!(read.warnings()[0].contains("http.test/v1 Widget is deprecated"));
+    assert_eq!(read.is(200)["spec"]["shape"], "round");
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
+    let labelled = server.patch(&at("a"), "merge-patch", label).await.is(200);
+    assert_eq!(labelled["metadata"]["generation"], 1);
+    assert!(
+        labelled["metadata"]["managedFields"]
+            .to_string()
+            .contains("f:colour")
+    );
+    let none = json!({"spec": {"replicas": 0}});
+    let scaled = server.patch(&at("a/scale"), "merge-patch", none).await;
+    scaled.fails(422, "greater than or equal to 1");
+}
+
+#[tokio::test]
+async fn events_are_the_same_in_both_groups() {
+    const NEWER: &str = "/apis/events.k8s.io/v1/namespaces/shop/events";
+    let server = Server::new().await;
+    let event = json!({"apiVersion": "events.k8s.io/v1", "kind": "Event", "metadata": {"name": "e"},
+        "regarding": {"namespace": "shop", "name": "web"}, "note": "first"});
+    assert_eq!(server.post(NEWER, event).await.is(201)["note"], "first");
+    let (path, patch) = (format!("{NEWER}/e"), json!({"note": "second"}));
+    server
+        .patch(&path, "strategic-merge-patch", patch)
+        .await
+        .is(200);
+    let older = server.get("/api/v1/namespaces/shop/events/e").await.is(200);
+    assert_eq!(
+        (&older["message"], older.get("note")),
+        (&json!("second"), None)
+    );
+    for (name, found) in [("web", 1), ("db", 0)] {
+        let path = format!("{NEWER}?fieldSelector=regarding.name={name}");
+        let list = server.get(&path).await.is(200);
+        assert_eq!(list["items"].as_array().unwrap().len(), found);
+    }
+}

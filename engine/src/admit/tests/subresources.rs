@@ -77,20 +77,29 @@ fn a_workload_is_read_and_written_as_a_scale() {
     );
     let old = stored(Kind::Deployment, set(value, "/spec/replicas", json!(3)));
     assert_eq!(
-        read_scale(&old),
+        read_scale(&Kind::Deployment.into(), &old),
         json!({"apiVersion": "autoscaling/v1", "kind": "Scale",
             "metadata": {"name": "front", "namespace": "shop", "resourceVersion": "7",
                 "uid": "6f1b8c1e-0000-4000-8000-000000000001", "creationTimestamp": "2026-11-23T01:46:49Z"},
             "spec": {"replicas": 3},
             "status": {"replicas": 0, "selector": "app=front,env in (a,b),!old,tier=web"}})
     );
-    let wanted = set(read_scale(&old), "/spec/replicas", json!(5));
+    let wanted = set(
+        read_scale(&Kind::Deployment.into(), &old),
+        "/spec/replicas",
+        json!(5),
+    );
     let new = scale(&old, wanted, &request(&state())).unwrap();
     assert_eq!(
         (&new.to_value()["spec"]["replicas"], new.meta().generation),
         (&json!(5), 2)
     );
-    let same = scale(&old, read_scale(&old), &request(&state())).unwrap();
+    let same = scale(
+        &old,
+        read_scale(&Kind::Deployment.into(), &old),
+        &request(&state()),
+    )
+    .unwrap();
     assert!(same.same_content(&old));
     let refused = [
         (

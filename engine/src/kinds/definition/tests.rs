@@ -128,7 +128,8 @@ fn a_definition_says_what_its_kind_is() {
 #[test]
 fn a_definition_is_established_at_once_and_held_by_its_objects() {
     let mut value = definition(|_| {});
-    assert_eq!(value["metadata"]["finalizers"], json!([CLEANUP]));
+    value["metadata"]["finalizers"] = json!([CLEANUP]);
+    value["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     value["status"] = first_status(&value);
     assert_eq!(value["status"]["acceptedNames"]["singular"], "gizmo");
     assert_eq!(value["status"]["conditions"][1]["type"], "Established");

@@ -77,7 +77,7 @@ proptest! {
     fn no_patch_panics(object in maps(), patch in values()) {
         for dialect in [Dialect::Json, Dialect::Merge, Dialect::Strategic] {
             let object = json!({"metadata": object, "spec": {"containers": [{"name": "a"}]}});
-            let outcome = apply(dialect, Kind::Pod, object, json!({"metadata": patch, "spec": patch}));
+            let outcome = apply(dialect, Kind::Pod.schema(), object, json!({"metadata": patch, "spec": patch}));
             prop_assert!(outcome.is_ok() || outcome.is_err());
         }
     }
