@@ -166,6 +166,10 @@ kinds! {
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
     ReplicaSet, 1, "apps", "replicasets", "replicaset", ["rs"], Namespaced, ["all"], [Status, Scale];
+    MutatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "mutatingwebhookconfigurations",
+        "mutatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
+    ValidatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "validatingwebhookconfigurations",
+        "validatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
     CustomResourceDefinition, 6, "apiextensions.k8s.io", "customresourcedefinitions", "customresourcedefinition",
         ["crd", "crds"], Cluster, ["api-extensions"], [Status];
     Lease, 1, "coordination.k8s.io", "leases", "lease", [], Namespaced, [], [];

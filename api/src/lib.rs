@@ -26,6 +26,7 @@ mod taint;
 mod time;
 mod typed;
 mod view;
+pub mod webhook;
 
 pub use key::{Key, Revision, Uid};
 pub use kind::{CustomKind, Kind, KindInfo, Scope, Subresource};

@@ -260,6 +260,14 @@ impl Resource {
 
 /// Conversion between the versions of a kind.
 impl Resource {
+    /// Every version in which the kind is served.
+    pub fn versions(&self) -> impl Iterator<Item = Self> {
+        let defined = self.definition().into_iter().flat_map(Self::defined_by);
+        Self::built_in()
+            .filter(|one| one.kind == self.kind)
+            .chain(defined)
+    }
+
     /// The version in which writes to this one are admitted. Its fields have the names that are stored.
     #[must_use]
     pub fn internal(&self) -> Self {

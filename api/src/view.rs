@@ -17,6 +17,7 @@ use crate::kind::Kind;
 use crate::labels::Labels;
 use crate::taint::{NOT_READY, Taint, Toleration, UNREACHABLE, patience};
 use crate::time::Millis;
+use crate::webhook::Webhook;
 
 pub use takes::{HostPort, Requests};
 
@@ -93,6 +94,8 @@ pub enum View {
     Service(ServiceView),
     /// Of a CustomResourceDefinition.
     Definition(Arc<Definition>),
+    /// A configuration of admission webhooks.
+    Webhooks(Arc<[Webhook]>),
     /// Nothing more.
     Other,
 }
@@ -254,7 +257,12 @@ impl View {
     pub(crate) const fn is_of(kind: Kind) -> bool {
         matches!(
             kind,
-            Kind::Pod | Kind::Node | Kind::Service | Kind::CustomResourceDefinition
+            Kind::Pod
+                | Kind::Node
+                | Kind::Service
+                | Kind::CustomResourceDefinition
+                | Kind::MutatingWebhookConfiguration
+                | Kind::ValidatingWebhookConfiguration
         )
     }
 
@@ -277,6 +285,9 @@ impl View {
                     .and_then(|address| text(&address["address"]).parse().ok()),
                 public_keys: public_keys(field(object, "metadata", "annotations")),
             }),
+            Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
+                Self::Webhooks(Webhook::read_all(object))
+            }
             Kind::Service => Self::Service(ServiceView::read(&object["spec"])),
             Kind::CustomResourceDefinition => Definition::read(object)
                 .map_or(Self::Other, |found| Self::Definition(Arc::new(found))),

@@ -62,6 +62,7 @@ use tokio::time::Instant;
 
 use crate::auth::{self, What, Who, permit};
 use crate::nodes::Nodes;
+use crate::webhooks::Webhooks;
 use pace::Pace;
 use pages::Pages;
 use path::Route;
@@ -83,6 +84,8 @@ pub struct Api {
     pub hub: WatchHub,
     /// The way to the agents.
     pub nodes: Nodes,
+    /// The way to admission webhooks.
+    webhooks: Webhooks,
     /// The states that clients are paging through.
     pages: Pages,
     /// When it was last found out whether reads are answered, and whether they are. Whoever asks waits
@@ -103,6 +106,7 @@ impl Api {
         Self {
             store,
             hub,
+            webhooks: Webhooks::new(nodes.clone()),
             nodes,
             pages: Pages::default(),
             ready: tokio::sync::Mutex::default(),
@@ -141,6 +145,7 @@ impl Api {
             headers: parts.headers,
             who,
             origin,
+            warnings: std::sync::Mutex::default(),
         };
         call.authorize(call.verb).await?;
         let term = call.api.store.term();
@@ -154,10 +159,7 @@ impl Api {
             call.api.led_since(term).await?;
         }
         let mut answer = answered.unwrap_or_else(|status| reply::status(&status));
-        reply::warn(
-            answer.headers_mut(),
-            call.target.of.deprecation().as_slice(),
-        );
+        reply::warn(answer.headers_mut(), &call.take_warnings());
         match socket.filter(|_| call.verb == Verb::Watch && answer.status().is_success()) {
             Some(socket) => Ok(socket.carry(answer)),
             None => Ok(answer),

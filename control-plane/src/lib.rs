@@ -6,6 +6,7 @@
 //! | [`http`], [`listener`] | the Kubernetes API on one TLS port |
 //! | `bodies` | takes in the bodies of requests, within bounds |
 //! | [`peers`], [`forward`] | the way between servers; writes on servers that do not lead |
+//! | `webhooks` | calls to admission webhooks |
 //! | [`loops`] | the leader's controllers and scheduler |
 //! | [`nodes`] | the agents' reverse connections and heartbeats |
 //! | [`auth`], [`pki`], [`token`], [`join`], `credentials` | who may do what, certificates, joining, being locked out |
@@ -43,3 +44,4 @@ pub mod server;
 pub(crate) mod succession;
 pub mod token;
 pub(crate) mod upkeep;
+mod webhooks;

@@ -6,6 +6,7 @@
 //! the revision that its plan saw. No loop remembers anything across passes but which keys to
 //! look at.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::acme;
 use crate::network::canary::Canaries;
 use crate::network::gateways::Gateways;
 use crate::nodes::Nodes;
+use crate::webhooks::Webhooks;
 
 mod canary;
 mod health;
@@ -28,6 +30,7 @@ mod ingresses;
 mod keys;
 mod pass;
 mod queue;
+mod reviews;
 mod scheduling;
 
 pub use health::{PACE as HEALTH_PACE, RECONNECT, heard_since};
@@ -90,6 +93,7 @@ pub async fn run(store: Store, hub: WatchHub, heard: Heard, stop: CancellationTo
 fn start(store: &Store, hub: &WatchHub, heard: &Heard, stop: &CancellationToken) -> JoinSet<()> {
     let mut loops = JoinSet::new();
     let mut queues = Vec::new();
+    let webhooks = Arc::new(Webhooks::new(heard.nodes.clone()));
     for controller in controllers() {
         let queue = Arc::new(Queue::default());
         queues.push((controller, queue.clone()));
@@ -97,6 +101,9 @@ fn start(store: &Store, hub: &WatchHub, heard: &Heard, stop: &CancellationToken)
             store: store.clone(),
             controller,
             queue,
+            webhooks: Arc::clone(&webhooks),
+            reviews: JoinSet::new(),
+            under_review: BTreeSet::new(),
         };
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
@@ -147,18 +154,33 @@ struct Runner {
     store: Store,
     controller: Controller,
     queue: Arc<Queue>,
+    webhooks: Arc<Webhooks>,
+    /// Plans that wait for webhooks. Each ends with its key.
+    reviews: JoinSet<Key>,
+    /// The keys of those plans: they are planned again when their review has ended.
+    under_review: BTreeSet<Key>,
 }
 
 impl Runner {
-    async fn run(self) {
+    async fn run(mut self) {
         loop {
-            let keys = self.queue.take(BATCH).await;
-            self.pass(keys).await;
+            tokio::select! {
+                mut keys = self.queue.take(BATCH) => {
+                    keys.retain(|key| !self.under_review.contains(key));
+                    self.pass(keys).await;
+                }
+                Some(ended) = self.reviews.join_next() => {
+                    // After a panic all loops start anew.
+                    let Ok(key) = ended else { return };
+                    self.under_review.remove(&key);
+                    self.queue.add(vec![key]);
+                }
+            }
         }
     }
 
     #[tracing::instrument(level = "debug", skip_all, fields(controller = self.controller.name))]
-    async fn pass(&self, keys: Vec<Key>) {
+    async fn pass(&mut self, keys: Vec<Key>) {
         // What a plan gives must not have been given by another leader since it looked.
         let Some(term) = self.store.leads_in() else {
             return keys
@@ -166,11 +188,22 @@ impl Runner {
                 .for_each(|key| self.queue.add_in(key, RETRY));
         };
         let state = self.store.state();
-        let now = Millis::from(jiff::Timestamp::now());
-        let mut stamper = Stamper::new(now, rand::random());
-        let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper);
+        let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper());
         for (key, delay) in pass.again.drain(..) {
             self.queue.add_in(key, delay);
+        }
+        for (set, writes) in
+            pass.take_plans(|write| reviews::is_reviewed(&self.webhooks, &state, write))
+        {
+            self.under_review.insert(set.clone());
+            let pending = reviews::Pending {
+                store: self.store.clone(),
+                webhooks: Arc::clone(&self.webhooks),
+                term,
+                state: state.clone(),
+                set,
+            };
+            self.reviews.spawn(pending.finish(writes));
         }
         let writes = std::mem::take(&mut pass.writes);
         if writes.is_empty() {
@@ -182,6 +215,10 @@ impl Runner {
             self.queue.add_in(key, RETRY);
         }
     }
+}
+
+fn stamper() -> Stamper {
+    Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random())
 }
 
 /// Proposes a loop's writes; a failure is logged here, and the next pass is the retry.

@@ -13,13 +13,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde::Deserialize;
 use skiff_api::identity::Refusal;
-use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status};
+use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status, Uid};
 use skiff_engine::State;
 use skiff_engine::plan::Heartbeats;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -373,6 +374,38 @@ impl Nodes {
             sender.ok_or_else(|| unreachable("it is not connected to this server".into()))?;
         let sent = sender.send_request(request).await;
         sent.map_err(|err| unreachable(err.to_string()))
+    }
+
+    /// Opens a TCP connection to a port of a pod, through its node's agent: `CONNECT UID:PORT`.
+    ///
+    /// # Errors
+    /// A 503 `Status` if the agent cannot be reached, or cannot reach the port.
+    pub(crate) async fn connect(
+        &self,
+        node: &str,
+        pod: &Uid,
+        port: u16,
+    ) -> Result<TokioIo<Upgraded>, Status> {
+        let failed = |why: &dyn std::fmt::Display| {
+            let message = format!("connect to port {port} of a pod on node {node:?}: {why}");
+            Status::failure(Reason::ServiceUnavailable, message)
+        };
+        let request = Request::connect(format!("{pod}:{port}")).body(empty());
+        let answer = self
+            .send(node, request.map_err(|err| failed(&err))?)
+            .await?;
+        if !answer.status().is_success() {
+            let code = answer.status();
+            let body = Limited::new(answer.into_body(), LINE_MAX)
+                .collect()
+                .await
+                .ok();
+            let said =
+                body.and_then(|body| serde_json::from_slice::<Status>(&body.to_bytes()).ok());
+            return Err(said.map_or_else(|| failed(&code), |said| failed(&said.message)));
+        }
+        let stream = hyper::upgrade::on(answer).await;
+        stream.map(TokioIo::new).map_err(|err| failed(&err))
     }
 
     /// Has all connected agents ask at once who the servers are and which CAs they trust. One that misses

@@ -31,7 +31,7 @@ pub(crate) use ca::{Ca, requested_key};
 pub(crate) use clients::AlsoExpired;
 pub use error::PkiError;
 pub use tls::Current;
-pub(crate) use tls::joining_tls;
+pub(crate) use tls::{bundle_tls, joining_tls};
 
 use crate::succession::Succession;
 use certificate::{covers, is_fresh, is_issued_by};

@@ -293,6 +293,22 @@ fn finish_within(
     Err(Status::failure(Reason::RequestEntityTooLarge, message))
 }
 
+/// Makes of what a request brings the object that mutating webhooks see: with its type, namespace and defaults, and
+/// with the metadata that only the server writes. `old` is null for a new object.
+pub fn prepare(of: &Resource, namespace: &str, old: &Value, value: &mut Value) {
+    complete(of, value);
+    map(value).insert("apiVersion".into(), of.api_version().into());
+    let meta = entry(value, "metadata");
+    if !namespace.is_empty() {
+        fill(meta, "namespace", namespace);
+    }
+    for name in metadata::SERVER_OWNED {
+        if let Some(known) = old.get("metadata").and_then(|old| old.get(name)) {
+            fill(meta, name, known.clone());
+        }
+    }
+}
+
 /// Sets the type in which an object is stored, and fills in what the user left out.
 fn complete(of: &Resource, value: &mut Value) {
     let fields = map(value);

@@ -27,6 +27,7 @@ mod secret;
 mod service;
 mod service_account;
 mod warnings;
+mod webhooks;
 mod workload;
 
 #[cfg(test)]
@@ -124,6 +125,9 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::NetworkPolicy => &network_policy::RULES,
         Kind::PriorityClass => &priority_class::RULES,
         Kind::CustomResourceDefinition => &definition::RULES,
+        Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
+            &webhooks::RULES
+        }
         kind if kind.is_custom() => &custom::RULES,
         _ => &PLAIN,
     }

@@ -24,6 +24,7 @@ pub mod schedule;
 mod service_account;
 mod stamp;
 mod state;
+pub mod webhook;
 
 pub use apply::{Applied, Change, Outcome};
 pub use command::{Command, CorruptCommand, Expect, FORMAT, Group, Write};

@@ -36,6 +36,7 @@ pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
 pub use self::ingress_status::{Reached, ingress_statuses};
 pub use self::node_health::{Heartbeats, SILENT_AFTER, node_health};
+pub use self::replica_set::{is_claimed_by, replica_set};
 
 use crate::apply::Change;
 use crate::command::Write;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use imbl::OrdSet;
-use skiff_api::{Key, Kind, Object, Revision, Uid};
+use skiff_api::{Key, Kind, Object, Revision, Uid, View};
 
 /// All objects at one revision.
 #[derive(Clone, Debug, Default)]
@@ -19,6 +19,8 @@ pub struct State {
     owned: OrdSet<(Uid, Key)>,
     /// Pods by the node that they are bound to; unbound ones under the empty name.
     placed: OrdSet<(Arc<str>, Key)>,
+    /// The configurations of admission webhooks: every write asks for them.
+    webhooks: OrdSet<Key>,
 }
 
 impl State {
@@ -138,6 +140,11 @@ impl State {
             .filter_map(|(_, key)| self.objects.get(key))
     }
 
+    /// The configurations of admission webhooks: mutating ones first, then by name.
+    pub(crate) fn webhook_configurations(&self) -> impl Iterator<Item = &Object> {
+        self.webhooks.iter().filter_map(|key| self.objects.get(key))
+    }
+
     /// Takes the next revision; `apply` calls it once for each successful write.
     pub(crate) fn advance(&mut self) -> Revision {
         self.revision = self.revision.next();
@@ -146,27 +153,39 @@ impl State {
 
     /// Puts an object in and returns the one it replaces.
     pub(crate) fn insert(&mut self, object: Object) -> Option<Object> {
-        let was = self.remove(object.key());
+        let was = self.objects.insert(object.key().clone(), object.clone());
+        if let Some(was) = &was {
+            self.unindex(was);
+        }
         for uid in owners(&object) {
             self.owned.insert((uid, object.key().clone()));
         }
         if let Some(place) = placement(&object) {
             self.placed.insert(place);
         }
-        self.objects.insert(object.key().clone(), object);
+        if let View::Webhooks(_) = object.view() {
+            self.webhooks.insert(object.key().clone());
+        }
         was
     }
 
     /// Takes an object out.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Object> {
         let was = self.objects.remove(key)?;
-        for uid in owners(&was) {
-            self.owned.remove(&(uid, key.clone()));
+        self.unindex(&was);
+        Some(was)
+    }
+
+    fn unindex(&mut self, object: &Object) {
+        for uid in owners(object) {
+            self.owned.remove(&(uid, object.key().clone()));
         }
-        if let Some(place) = placement(&was) {
+        if let Some(place) = placement(object) {
             self.placed.remove(&place);
         }
-        Some(was)
+        if let View::Webhooks(_) = object.view() {
+            self.webhooks.remove(object.key());
+        }
     }
 }
 

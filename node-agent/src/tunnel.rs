@@ -4,6 +4,7 @@
 
 mod answer;
 mod beats;
+mod connect;
 mod fleet;
 mod logs;
 #[cfg(test)]

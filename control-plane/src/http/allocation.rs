@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use skiff_api::{Kind, Object, Reason, Status, Subresource};
-use skiff_engine::{State, Write, network};
+use skiff_engine::{Write, network};
 use tokio::sync::OwnedMutexGuard;
 
 use super::Api;
@@ -18,29 +18,30 @@ use super::store::{RETRY_SECONDS, outcome, unwritable};
 /// The right to give addresses and ports.
 pub(super) struct Turn {
     term: u64,
-    held: Arc<OwnedMutexGuard<()>>,
+    held: OwnedMutexGuard<()>,
 }
 
 impl Api {
-    /// Waits for the turn, if objects of this kind are given something.
+    /// Gives a service its addresses and ports, in a turn that lasts until it is written. Other objects pass.
     ///
     /// # Errors
-    /// 503 if this server does not lead.
-    pub(super) async fn turn(
+    /// 503 if this server does not lead, 422 for what is asked for and cannot be had, 500 if nothing is left.
+    pub(super) async fn allocate(
         &self,
-        kind: Kind,
         part: Option<Subresource>,
-    ) -> Result<Option<Turn>, Refused> {
-        if kind != Kind::Service || part.is_some() {
-            return Ok(None);
+        object: Object,
+    ) -> Result<(Option<Turn>, Object), Refused> {
+        if object.kind() != Kind::Service || part.is_some() {
+            return Ok((None, object));
         }
-        let held = Arc::new(Arc::clone(&self.services).lock_owned().await);
+        let held = Arc::clone(&self.services).lock_owned().await;
         let term = self.store.leads_in().ok_or_else(|| {
             let message = "this server does not lead, and only the leader gives addresses";
             let status = Status::failure(Reason::ServiceUnavailable, message);
             retry_after(status, RETRY_SECONDS)
         })?;
-        Ok(Some(Turn { term, held }))
+        let object = network::allocate(&self.store.state(), object)?;
+        Ok((Some(Turn { term, held }), object))
     }
 
     /// Proposes one write; `None` if its guard failed. With a turn, that is kept until the outcome
@@ -50,13 +51,13 @@ impl Api {
     /// 503, 429, 413, 507 and 504 as the store says.
     pub(super) async fn write_in(
         &self,
-        turn: Option<&Turn>,
+        turn: Option<Turn>,
         write: Write,
     ) -> Result<Option<Object>, Refused> {
         let Some(Turn { term, held }) = turn else {
             return self.write(write).await;
         };
-        let (store, term, held) = (self.store.clone(), *term, Arc::clone(held));
+        let store = self.store.clone();
         let proposed = tokio::spawn(async move {
             let outcomes = store.propose_in(term, vec![write]).await;
             drop(held);
@@ -69,20 +70,5 @@ impl Api {
             )
         })?;
         outcome(outcomes.map_err(|err| unwritable(&err))?)
-    }
-}
-
-/// The object with what it is given, if there is a turn for its kind.
-///
-/// # Errors
-/// 422 for what is asked for and cannot be had, 500 if nothing is left.
-pub(super) fn complete(
-    turn: Option<&Turn>,
-    state: &State,
-    object: Object,
-) -> Result<Object, Refused> {
-    match turn {
-        Some(_) => Ok(network::allocate(state, object)?),
-        None => Ok(object),
     }
 }

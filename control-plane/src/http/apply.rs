@@ -4,7 +4,6 @@ use axum::body::Body;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
 use skiff_api::{Reason, Status, Subresource};
-use skiff_engine::kinds;
 use skiff_engine::ownership::{self, Apply, Scope};
 
 use super::body::{self, FieldValidation};
@@ -24,7 +23,7 @@ const TRIES: usize = 4;
 /// a field manager, and what admission says.
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let (key, part) = (call.key()?, call.target.subresource);
-    let (config, warnings) = config(call, body).await?;
+    let config = config(call, body).await?;
     let internal = call.target.of.internal();
     let scope = Scope {
         of: &internal,
@@ -39,21 +38,13 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
     for _ in 0..TRIES {
         let exists = call.api.store.state().get(&key).is_some();
         let (tried, missed) = if exists || part.is_some() {
-            let changed = change::change(call, Vec::new(), |mut old, told| {
-                call.target.of.convert(&mut old, &internal);
-                let value = applied(Some(old), &config, &request)?;
-                told.clone_from(&warnings);
-                if part.is_none() {
-                    told.extend(kinds::warnings(key.kind, &value));
-                }
-                Ok(value)
-            });
+            let changed = change::change(call, |old| Ok(applied(Some(old), &config, &request)?));
             (changed.await, Reason::NotFound)
         } else {
             call.authorize(Verb::Create).await?;
             refuse_successor(call, &config)?;
             let value = applied(None, &config, &request)?;
-            let created = create::from_value(call, value, warnings.clone());
+            let created = create::from_value(call, value);
             (created.await, Reason::AlreadyExists)
         };
         match tried {
@@ -89,8 +80,8 @@ fn refuse_successor(call: &Call, config: &Value) -> Result<(), Refused> {
     Err(Status::conflict(call.target.kind(), name, &why).into())
 }
 
-/// The configuration that the request brings, and what there is to say about it.
-async fn config(call: &Call, body: Body) -> Result<(Value, Vec<String>), Refused> {
+/// The configuration that the request brings.
+async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
     let bytes = body::read(body).await?;
     // Nearly every client writes its YAML as JSON, which is read faster.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
@@ -107,7 +98,7 @@ async fn config(call: &Call, body: Body) -> Result<(Value, Vec<String>), Refused
         config = of_scale(call, &config)?;
     }
     let validation = FieldValidation::parse(&call.query)?;
-    let warnings = body::check_part(&call.target.of, &mut config, validation)?;
+    call.warn(body::check_part(&call.target.of, &mut config, validation)?);
     let named = call.target.name.as_deref().unwrap_or("");
     let name = at(&config, "/metadata/name").as_str().unwrap_or("");
     if !name.is_empty() && name != named {
@@ -121,7 +112,7 @@ async fn config(call: &Call, body: Body) -> Result<(Value, Vec<String>), Refused
     if let Some(metadata) = config.get_mut("metadata") {
         set(metadata, "name", named);
     }
-    Ok((config, warnings))
+    Ok(config)
 }
 
 /// A configuration of the object that says what one of its scale says. A scale has no metadata of its own.

@@ -254,6 +254,7 @@ fn cannot_be_handled(of: &Resource, why: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+    use skiff_api::Kind;
 
     #[test]
     fn bodies_are_parsed_or_refused_with_the_reason() {
@@ -320,7 +321,7 @@ mod tests {
     #[test]
     fn unknown_fields_are_treated_as_asked() {
         let mut dropped = pod();
-        let warnings = check(Kind::Pod, &mut dropped, FieldValidation::Warn).unwrap();
+        let warnings = check(&Kind::Pod.into(), &mut dropped, FieldValidation::Warn).unwrap();
         let expected = [
             "unknown field \"sepc\"",
             "unknown field \"spec.containers[0].imge\"",
@@ -336,10 +337,10 @@ mod tests {
             .remove("imge");
         assert_eq!(dropped, clean);
         assert_eq!(
-            check(Kind::Pod, &mut pod(), FieldValidation::Ignore).unwrap(),
+            check(&Kind::Pod.into(), &mut pod(), FieldValidation::Ignore).unwrap(),
             [""; 0]
         );
-        let strict = check(Kind::Pod, &mut pod(), FieldValidation::Strict).unwrap_err();
+        let strict = check(&Kind::Pod.into(), &mut pod(), FieldValidation::Strict).unwrap_err();
         assert_eq!(strict.code, 400);
         assert!(
             strict.message.contains("strict decoding error: "),
@@ -357,7 +358,12 @@ mod tests {
     fn a_wrong_type_is_named_with_its_path() {
         let mut deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment",
             "spec": {"replicas": "three", "selector": {}, "template": {}}});
-        let status = check(Kind::Deployment, &mut deployment, FieldValidation::Warn).unwrap_err();
+        let status = check(
+            &Kind::Deployment.into(),
+            &mut deployment,
+            FieldValidation::Warn,
+        )
+        .unwrap_err();
         assert_eq!(
             (status.code, status.message.as_str()),
             (

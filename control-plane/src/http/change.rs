@@ -8,10 +8,11 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
-use skiff_api::{Object, Status, Subresource};
+use skiff_api::{Object, Status, Subresource, json};
 use skiff_engine::ownership::Writer;
 use skiff_engine::patch::{self, Dialect};
-use skiff_engine::{Write, admit, kinds};
+use skiff_engine::webhook::Operation;
+use skiff_engine::{State, Write, admit, kinds};
 
 use super::body::{self, FieldValidation};
 use super::json::{at, set};
@@ -19,8 +20,7 @@ use super::negotiate::{self, BodyType};
 use super::read::written;
 use super::reply::{self, Refused};
 use super::request::Call;
-use super::store::stamp;
-use super::{allocation, apply, create, owner};
+use super::{apply, create, owner};
 use crate::auth::Change;
 
 /// How often a change is tried again when somebody else wrote in between. Each try that fails
@@ -34,8 +34,8 @@ const TRIES: usize = 16;
 /// since the revision that the body names, and what admission says.
 pub(super) async fn update(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = create::value(call, body).await?;
-    let warnings = check(call, &mut value)?;
-    change(call, warnings, |_, _| Ok(value.clone())).await
+    check(call, &mut value)?;
+    change(call, |_| Ok(value.clone())).await
 }
 
 /// Answers a PATCH.
@@ -68,7 +68,8 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
     if patch.is_null() {
         return Err(create::empty());
     }
-    change(call, Vec::new(), |old, warnings| {
+    change(call, |mut old| {
+        call.target.of.internal().convert(&mut old, &call.target.of);
         let of =
             ["apiVersion", "kind"].map(|field| (field, at(&old, &format!("/{field}")).clone()));
         let mut value = patch::apply(dialect, call.target.of.schema(), old, patch.clone())
@@ -78,27 +79,21 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
             of.into_iter()
                 .for_each(|(field, was)| set(&mut value, field, was));
         }
-        *warnings = check(call, &mut value)?;
+        check(call, &mut value)?;
         Ok(value)
     })
     .await
 }
 
 /// Checks types and unknown fields; a Scale is checked by its admission.
-fn check(call: &Call, value: &mut Value) -> Result<Vec<String>, Refused> {
-    let validation = FieldValidation::parse(&call.query)?;
-    if call.target.subresource == Some(Subresource::Scale) {
-        return Ok(Vec::new());
-    }
-    let (kind, of) = (call.target.kind(), &call.target.of);
-    let mut warnings = match call.target.subresource {
+fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
+    let (of, validation) = (&call.target.of, FieldValidation::parse(&call.query)?);
+    call.warn(match call.target.subresource {
+        Some(Subresource::Scale) => Vec::new(),
         Some(Subresource::Status) => body::check_part(of, value, validation)?,
         Some(_) | None => body::check(of, value, validation)?,
-    };
-    if call.target.subresource.is_none() {
-        warnings.extend(kinds::warnings(kind, value));
-    }
-    Ok(warnings)
+    });
+    Ok(())
 }
 
 /// Changes the object by a function from its value to the one that the client wants. Whoever applies is
@@ -108,44 +103,20 @@ fn check(call: &Call, value: &mut Value) -> Result<Vec<String>, Refused> {
 /// 404 if there is no such object, what the function and admission say.
 pub(super) async fn change(
     call: &Call,
-    mut warnings: Vec<String>,
-    mut wanted: impl FnMut(Value, &mut Vec<String>) -> Result<Value, Refused>,
+    mut wanted: impl FnMut(Value) -> Result<Value, Refused>,
 ) -> Result<Response, Refused> {
     call.encoder()?;
     let dry_run = call.dry_run()?;
-    let writer = owner::writer(call)?;
-    let key = call.key()?;
-    let turn = call.api.turn(key.kind, call.target.subresource).await?;
+    let (key, part) = (call.key()?, call.target.subresource);
     for _ in 0..TRIES {
         let state = call.api.store.state();
         let old = state
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let part = call.target.subresource;
-        let by_scale = part == Some(Subresource::Scale) && writer != Writer::Applier;
-        let shown = match by_scale {
-            true => admit::read_scale(&call.target.of, old),
-            false => call.target.of.read(old),
-        };
-        let value = wanted(shown, &mut warnings)?;
-        let request = admit::Request {
-            state: &state,
-            stamp: stamp(),
-            user: &call.who.user,
-            writer,
-            custom: call.custom(),
-        };
-        let new = match part {
-            Some(Subresource::Scale) if by_scale => admit::scale(old, value, &request)?,
-            Some(Subresource::Scale) | None => admit::update(old, value, &request)?,
-            Some(Subresource::Resize) => admit::resize(old, value, &request)?,
-            Some(_) => admit::update_status(old, value, &request)?,
-        };
-        let new = allocation::complete(turn.as_ref(), &state, new)?;
-        call.authorize_change(Change::Update(old, &new), &state)?;
-        let mut remarks = Vec::new();
+        let new = admitted(call, &state, old, &mut wanted).await?;
+        let (turn, new) = call.api.allocate(part, new).await?;
         if part.is_none() {
-            create::remark(call, &state, (Some(old), &new), &mut remarks);
+            create::remark(call, &state, Some(old), &new);
         }
         let done = if new.same_content(old) {
             Some(old.clone())
@@ -154,24 +125,66 @@ pub(super) async fn change(
         } else if admit::is_gone(&new) {
             call.api.write(Write::remove(old)).await?.map(|_| new)
         } else {
-            let write = Write::replace(old, new);
-            call.api.write_in(turn.as_ref(), write).await?
+            call.api.write_in(turn, Write::replace(old, new)).await?
         };
         if let Some(object) = done {
-            warnings.extend(remarks);
-            return answer(call, &object, &warnings);
+            return match part {
+                Some(Subresource::Scale) => Ok(reply::value(StatusCode::OK, &shown(call, &object))),
+                Some(_) | None => written(call, StatusCode::OK, &object),
+            };
         }
     }
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-fn answer(call: &Call, object: &Object, warnings: &[String]) -> Result<Response, Refused> {
-    let mut response = match call.target.subresource {
-        Some(Subresource::Scale) => {
-            reply::value(StatusCode::OK, &admit::read_scale(&call.target.of, object))
+/// What the client wants, as webhooks and admission leave it.
+async fn admitted(
+    call: &Call,
+    state: &State,
+    old: &Object,
+    wanted: impl FnOnce(Value) -> Result<Value, Refused>,
+) -> Result<Object, Refused> {
+    let (of, part) = (&call.target.of, call.target.subresource);
+    let request = call.admission(state, owner::writer(call)?);
+    let applies_scale = part == Some(Subresource::Scale) && request.writer == Writer::Applier;
+    let mut value = wanted(if applies_scale {
+        of.read(old)
+    } else {
+        shown(call, old)
+    })?;
+    let review = call.review(state, Operation::Update, Some(old.key()), call.dry_run()?);
+    let review = review.map(|review| (review, shown(call, old)));
+    match &review {
+        Some((review, before)) if applies_scale => {
+            let mut scale = shown(call, &admit::update(old, value.clone(), &request)?);
+            call.warn(review.mutate(before, &mut scale).await?);
+            of.scale_paths()
+                .set_replicas(&mut value, json::int(&scale, "/spec/replicas").into());
         }
-        Some(_) | None => written(call, StatusCode::OK, object)?,
+        Some((review, before)) => call.warn(review.mutate(before, &mut value).await?),
+        None => {}
+    }
+    if part.is_none() {
+        call.warn(kinds::warnings(of.kind(), &value));
+    }
+    let new = match part {
+        Some(Subresource::Scale) if !applies_scale => admit::scale(old, value, &request)?,
+        Some(Subresource::Scale) | None => admit::update(old, value, &request)?,
+        Some(Subresource::Resize) => admit::resize(old, value, &request)?,
+        Some(_) => admit::update_status(old, value, &request)?,
     };
-    reply::warn(response.headers_mut(), warnings);
-    Ok(response)
+    call.authorize_change(Change::Update(old, &new), state)?;
+    if let Some((review, before)) = &review {
+        let after = shown(call, &new.clone().with_revision(old.revision()));
+        call.warn(review.validate(before, &after).await?);
+    }
+    Ok(new)
+}
+
+/// What the path shows of an object, in the version in which it is admitted.
+fn shown(call: &Call, object: &Object) -> Value {
+    match call.target.subresource {
+        Some(Subresource::Scale) => admit::read_scale(&call.target.of, object),
+        Some(_) | None => call.target.of.internal().read(object),
+    }
 }

@@ -1,26 +1,26 @@
 //! CREATE: admission against the state, then one guarded write.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
-use skiff_api::{Kind, Object, Reason, Status};
+use skiff_api::{Key, Kind, Object, Reason, Status, json};
+use skiff_engine::webhook::Operation;
 use skiff_engine::{State, Write, admit, kinds};
 
 use super::body::{self, FieldValidation};
-use super::json::at;
+use super::owner;
 use super::read::written;
-use super::reply::{self, Refused, refuse};
+use super::reply::{Refused, refuse};
 use super::request::Call;
-use super::store::stamp;
-use super::{allocation, owner};
 use crate::auth::Change;
 
-/// Names drawn for one `generateName` before giving up: a second draw is rare, an eighth means
-/// that something else is wrong.
-const DRAWS: usize = 8;
+/// Tries at one create: a generated name may be taken, and a namespace may change while webhooks are asked. A second
+/// try is rare, an eighth means that something else is wrong.
+const TRIES: usize = 8;
 
 /// Answers a POST to a collection.
 ///
@@ -29,44 +29,27 @@ const DRAWS: usize = 8;
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = value(call, body).await?;
     let validation = FieldValidation::parse(&call.query)?;
-    let warnings = body::check(&call.target.of, &mut value, validation)?;
-    from_value(call, value, warnings).await
+    call.warn(body::check(&call.target.of, &mut value, validation)?);
+    from_value(call, value).await
 }
 
 /// Creates an object whose types are checked, and answers with it.
 ///
 /// # Errors
 /// What admission says, 409 if the object exists.
-pub(super) async fn from_value(
-    call: &Call,
-    value: Value,
-    mut warnings: Vec<String>,
-) -> Result<Response, Refused> {
+pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Refused> {
     // A client that can't read the answer learns that before anything is written.
     call.encoder()?;
     let dry_run = call.dry_run()?;
-    warnings.extend(kinds::warnings(call.target.kind(), &value));
     let object = create(call, value, dry_run).await?;
-    remark(
-        call,
-        &call.api.store.state(),
-        (None, &object),
-        &mut warnings,
-    );
-    let mut response = written(call, StatusCode::CREATED, &object)?;
-    reply::warn(response.headers_mut(), &warnings);
-    Ok(response)
+    remark(call, &call.api.store.state(), None, &object);
+    written(call, StatusCode::CREATED, &object)
 }
 
 /// Says what Pod Security thinks of an admitted object: to whoever asked, and in the log.
-pub(super) fn remark(
-    call: &Call,
-    state: &State,
-    (before, now): (Option<&Object>, &Object),
-    warnings: &mut Vec<String>,
-) {
+pub(super) fn remark(call: &Call, state: &State, before: Option<&Object>, now: &Object) {
     let remarks = admit::remarks(state, before, now);
-    warnings.extend(remarks.warnings);
+    call.warn(remarks.warnings);
     if let Some(violation) = remarks.audit {
         tracing::info!(user = &*call.who.user, object = %now.key(), violation, "Pod Security audit");
     }
@@ -99,44 +82,50 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
         return Err(refuse(Reason::MethodNotAllowed, why));
     }
     let namespace = call.target.namespace.as_deref().unwrap_or("");
-    let draws = if at(&value, "/metadata/name")
-        .as_str()
-        .unwrap_or("")
-        .is_empty()
-    {
-        DRAWS
-    } else {
-        1
-    };
-    let mut name = String::new();
     let writer = owner::writer(call)?;
-    let turn = call.api.turn(kind, None).await?;
-    for draw in 1..=draws {
+    let begun = call.api.store.state();
+    let review = call.review(&begun, Operation::Create, None, dry_run);
+    if let Some(review) = &review {
+        call.warn(review.mutate(&Value::Null, &mut value).await?);
+    }
+    call.warn(kinds::warnings(kind, &value));
+    let is_named = !json::name(&value).is_empty();
+    let tries = if is_named && review.is_none() {
+        1
+    } else {
+        TRIES
+    };
+    let mut name = Arc::default();
+    for tried in 1..=tries {
         let state = call.api.store.state();
-        let request = admit::Request {
-            state: &state,
-            stamp: stamp(),
-            user: &call.who.user,
-            writer,
-            custom: call.custom(),
-        };
-        let value = if draw == draws {
+        let value = if tried == tries {
             value.take()
         } else {
             value.clone()
         };
-        let object = admit::create(kind, namespace, value, &request)?;
+        let object = admit::create(kind, namespace, value, &call.admission(&state, writer))?;
         call.authorize_change(Change::Create(&object), &state)?;
-        object.key().name.as_ref().clone_into(&mut name);
+        name = Arc::clone(&object.key().name);
         if state.get(object.key()).is_some() {
             continue;
         }
-        let object = allocation::complete(turn.as_ref(), &state, object)?;
+        let mut condition = None;
+        if let Some(review) = &review {
+            let new = call.target.of.internal().read(&object);
+            call.warn(review.validate(&Value::Null, &new).await?);
+            // Webhooks take their time: the namespace may be emptied and removed meanwhile.
+            condition = state
+                .get(&Key::cluster(Kind::Namespace, namespace))
+                .map(Write::unchanged);
+        }
+        let (turn, object) = call.api.allocate(None, object).await?;
         if dry_run {
             return Ok(object);
         }
-        let written = call.api.write_in(turn.as_ref(), Write::create(object));
-        if let Some(created) = written.await? {
+        let write = condition
+            .into_iter()
+            .fold(Write::create(object), Write::and);
+        if let Some(created) = call.api.write_in(turn, write).await? {
             return Ok(created);
         }
     }

@@ -150,7 +150,7 @@ mod tests {
 
     fn filter(namespace: Option<&str>, query: &str) -> Filter {
         let target = Target {
-            kind: Kind::Pod,
+            of: Kind::Pod.into(),
             namespace: namespace.map(str::to_owned),
             name: None,
             subresource: None,

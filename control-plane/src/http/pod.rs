@@ -9,6 +9,7 @@ use http::{HeaderValue, StatusCode};
 use serde_json::Value;
 use skiff_api::{Kind, Object, Reason, Status};
 use skiff_engine::ownership::Writer;
+use skiff_engine::webhook::Operation;
 use skiff_engine::{Write, admit};
 
 use super::create;
@@ -18,7 +19,6 @@ use super::read::find;
 use super::remove::{Wish, remove};
 use super::reply::{self, Refused, refuse};
 use super::request::Call;
-use super::store::stamp;
 
 /// How often a binding is tried again when somebody else wrote in between.
 const TRIES: usize = 16;
@@ -138,11 +138,12 @@ fn append(path: &mut String, name: &str, value: &str) {
 /// # Errors
 /// As the deletion of the pod.
 pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> {
-    let eviction = create::value(call, body).await?;
+    let mut eviction = create::value(call, body).await?;
     let key = call.key()?;
     expect_kind(&eviction, "Eviction", &key.name)?;
-    let wish = Wish::parse(call, at(&eviction, "/deleteOptions"))?;
-    remove(call, &key, &wish).await?;
+    let wish = |eviction: &Value| Wish::parse(call, at(eviction, "/deleteOptions"));
+    review(call, wish(&eviction)?.dry_run, &mut eviction).await?;
+    remove(call, &key, &wish(&eviction)?).await?;
     Ok(created())
 }
 
@@ -151,28 +152,31 @@ pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> 
 /// # Errors
 /// 404 if there is no such pod, 409 if it is bound already.
 pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
-    let binding = create::value(call, body).await?;
+    let mut binding = create::value(call, body).await?;
     let key = call.key()?;
     expect_kind(&binding, "Binding", &key.name)?;
     let dry_run = call.dry_run()?;
+    review(call, dry_run, &mut binding).await?;
     for _ in 0..TRIES {
         let state = call.api.store.state();
         let pod = state
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let request = admit::Request {
-            state: &state,
-            stamp: stamp(),
-            user: &call.who.user,
-            custom: None,
-            writer: Writer::Skiff,
-        };
-        let bound = admit::bind(pod, &binding, &request)?;
+        let bound = admit::bind(pod, &binding, &call.admission(&state, Writer::Skiff))?;
         if dry_run || call.api.write(Write::replace(pod, bound)).await?.is_some() {
             return Ok(created());
         }
     }
     Err(Status::stale(key.kind, &key.name).into())
+}
+
+/// Asks webhooks about an Eviction or a Binding.
+async fn review(call: &Call, dry_run: bool, value: &mut Value) -> Result<(), Refused> {
+    let (state, key) = (call.api.store.state(), call.key()?);
+    if let Some(review) = call.review(&state, Operation::Create, Some(&key), dry_run) {
+        call.warn(review.both(&Value::Null, value).await?);
+    }
+    Ok(())
 }
 
 /// The body must be of the kind that the path takes, about the pod that the path names.

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 use skiff_api::{Key, Kind, Object, Reason, Status};
 use skiff_engine::admit::{DeleteOptions, Deletion};
 use skiff_engine::ownership::Writer;
+use skiff_engine::webhook::Operation;
 use skiff_engine::{Outcome, State, Write, admit};
 
 use super::body;
@@ -15,7 +16,6 @@ use super::list::{Go, Objects};
 use super::read::written;
 use super::reply::{self, Refused};
 use super::request::{Call, dry_run};
-use super::store::stamp;
 use crate::auth::Change;
 
 /// How often a deletion is tried again when somebody else wrote in between.
@@ -92,8 +92,9 @@ async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object
     let state = call.api.store.state();
     let (mut deleted, mut proposed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
     // Who is gone already was deleted by somebody else.
-    for old in keys.iter().filter_map(|key| state.get(key)) {
-        match plan(call, &state, old, wish)? {
+    for key in keys {
+        let Some(old) = state.get(key) else { continue };
+        match plan(call, &state, old, wish).await? {
             Plan::Done(object) => deleted.push(object.into_object()),
             Plan::Write(write) => {
                 proposed.push(old.key());
@@ -130,7 +131,7 @@ pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Delete
         let old = state
             .get(key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
-        let write = match plan(call, &state, old, wish)? {
+        let write = match plan(call, &state, old, wish).await? {
             Plan::Done(deleted) => return Ok(deleted),
             Plan::Write(write) => write,
         };
@@ -153,16 +154,17 @@ enum Plan {
     Write(Write),
 }
 
-fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, Refused> {
+async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, Refused> {
     call.authorize_change(Change::Delete(old), state)?;
-    let request = admit::Request {
-        state,
-        stamp: stamp(),
-        user: &call.who.user,
-        writer: Writer::Skiff,
-        custom: None,
-    };
-    Ok(match admit::delete(old, &wish.options, &request)? {
+    let deletion = admit::delete(old, &wish.options, &call.admission(state, Writer::Skiff))?;
+    // Webhooks see an eviction as the creation of an Eviction.
+    if call.target.subresource.is_none()
+        && let Some(review) = call.review(state, Operation::Delete, Some(old.key()), wish.dry_run)
+    {
+        let old = call.target.of.internal().read(old);
+        call.warn(review.both(&old, &mut Value::Null).await?);
+    }
+    Ok(match deletion {
         Deletion::Unchanged(object) => Plan::Done(Deleted::Marked(object)),
         Deletion::Now if wish.dry_run => Plan::Done(Deleted::Gone(old.clone())),
         Deletion::Mark(new) if wish.dry_run => {

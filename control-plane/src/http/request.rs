@@ -1,18 +1,25 @@
 //! A request about objects, taken apart: who wants to do what with which objects, and how.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{HeaderMap, Method};
 use skiff_api::{FieldSelector, Key, Kind, Millis, Resource, Subresource};
-use skiff_engine::State;
+use skiff_engine::ownership::Writer;
+use skiff_engine::webhook::{Attempt, Operation};
+use skiff_engine::{State, admit};
 
 use super::encode::Encoder;
 use super::negotiate;
 use super::path::Target;
 use super::query::Query;
 use super::reply::Refused;
+use super::store::stamp;
 use super::{Api, not_allowed, not_found};
 use crate::auth::{Attributes, Change, Identity, Origin, What, Who, authorize, permit};
+use crate::webhooks::Review;
+
+/// Warnings in one answer; each is a header, and clients bound the number of those.
+const WARNINGS_MAX: usize = 64;
 
 /// What a request wants to do, in the words of authorization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +92,8 @@ pub(super) struct Call {
     pub(super) headers: HeaderMap,
     pub(super) who: Identity,
     pub(super) origin: Option<Origin>,
+    /// What the answer warns of, whether the request succeeds or not.
+    pub(super) warnings: Mutex<Vec<String>>,
 }
 
 impl Call {
@@ -131,6 +140,59 @@ impl Call {
             ..Who::known(&self.who)
         };
         Ok(authorize(&who, &what, state)?)
+    }
+
+    /// Adds warnings to the answer, each once.
+    pub(super) fn warn(&self, warnings: Vec<String>) {
+        for warning in warnings {
+            let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+            if all.len() < WARNINGS_MAX && !all.contains(&warning) {
+                all.push(warning);
+            }
+        }
+    }
+
+    /// The warnings of the answer.
+    pub(super) fn take_warnings(&self) -> Vec<String> {
+        let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
+        all.drain(..).chain(self.target.of.deprecation()).collect()
+    }
+
+    /// What admission needs to know of the request.
+    pub(super) fn admission<'a>(
+        &'a self,
+        state: &'a State,
+        writer: Writer<'a>,
+    ) -> admit::Request<'a> {
+        admit::Request {
+            state,
+            stamp: stamp(),
+            user: &self.who.user,
+            writer,
+            custom: self.custom(),
+        }
+    }
+
+    /// The review of a write by webhooks, if the rules of any cover it. A new object has no `key` yet.
+    pub(super) fn review<'a>(
+        &'a self,
+        state: &'a State,
+        operation: Operation,
+        key: Option<&'a Key>,
+        dry_run: bool,
+    ) -> Option<Review<'a>> {
+        let namespace = key.map(|key| &*key.namespace);
+        let attempt = Attempt {
+            operation,
+            of: &self.target.of,
+            part: self.target.subresource,
+            namespace: namespace.or(self.target.namespace.as_deref()).unwrap_or(""),
+            name: key.map_or("", |key| &key.name),
+            user: &self.who.user,
+            groups: &self.who.groups,
+            dry_run,
+        };
+        self.api.webhooks.review(state, attempt)
     }
 
     /// The version of a custom kind that the path names.

@@ -6,6 +6,7 @@ mod customs;
 mod lists;
 mod protobuf;
 mod watches;
+mod webhooks;
 mod writes;
 
 use std::path::Path;

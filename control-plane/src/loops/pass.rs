@@ -1,6 +1,8 @@
 //! One pass of one controller over some keys: what to propose, and what to look at again.
 //! Pure: the loop here and the simulator make the same passes.
 
+use std::collections::BTreeMap;
+use std::mem::take;
 use std::time::Duration;
 
 use skiff_api::Key;
@@ -38,6 +40,28 @@ impl Pass {
             pass.writes.extend(plan.writes);
         }
         pass
+    }
+
+    /// Takes out all writes of the keys for which one write is `chosen`.
+    pub fn take_plans(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
+        let keys = self
+            .planned
+            .iter()
+            .zip(&self.writes)
+            .filter(|(_, write)| chosen(write));
+        let mut taken: BTreeMap<_, _> = keys.map(|(key, _)| (key.clone(), Vec::new())).collect();
+        for (key, write) in take(&mut self.planned)
+            .into_iter()
+            .zip(take(&mut self.writes))
+        {
+            if let Some(writes) = taken.get_mut(&key) {
+                writes.push(write);
+            } else {
+                self.planned.push(key);
+                self.writes.push(write);
+            }
+        }
+        taken
     }
 
     /// The keys of writes that were refused or whose outcome is unknown: to be planned again.

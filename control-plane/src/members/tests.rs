@@ -1,5 +1,7 @@
+use skiff_api::Kind;
 use skiff_api::Millis;
 use skiff_engine::{Command, Outcome};
+use skiff_engine::{Draft, Stamper, State};
 use skiff_store::raft::FollowerStatus;
 
 use super::*;
@@ -91,8 +93,8 @@ fn entries_that_nobody_can_read_are_passed_over() {
     });
     let draft = Draft::new(
         Kind::ConfigMap,
-        LIST.0,
-        LIST.1,
+        &key().namespace,
+        &key().name,
         &mut Stamper::new(Millis(0), 1),
     );
     let mut state = State::default();

@@ -86,6 +86,21 @@ pub(crate) fn joining_tls(ca_hash: &str) -> Result<ClientConfig, Error> {
     Ok(trusting(Whom::Pinned(ca_hash.to_owned()))?.with_no_client_auth())
 }
 
+/// How a server dials a webhook: it trusts the certificates of a bundle in PEM, or without one those of its machine.
+///
+/// # Errors
+/// If TLS cannot be set up, or there is no certificate to trust.
+pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
+    let certificates: Vec<_> = match bundle {
+        [] => rustls_native_certs::load_native_certs().certs,
+        bundle => CertificateDer::pem_slice_iter(bundle).flatten().collect(),
+    };
+    if certificates.is_empty() {
+        return Err(Error::General("caBundle holds no certificate".into()));
+    }
+    Ok(trusting(Whom::Bundle(certificates))?.with_no_client_auth())
+}
+
 fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(ring::default_provider());
     let trust = Trust {
@@ -104,6 +119,8 @@ fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, 
 enum Whom {
     /// The one CA that has this hash, if the server shows it.
     Pinned(String),
+    /// These certificates, and those that they have signed.
+    Bundle(Vec<CertificateDer<'static>>),
     /// The cluster's CAs, as they are when a server is dialled.
     Cluster(watch::Receiver<Arc<Authorities>>),
 }
@@ -117,15 +134,36 @@ struct Trust {
 
 impl Trust {
     fn roots(&self, shown: &[CertificateDer<'_>]) -> Result<RootCertStore, Error> {
-        let hash = match &self.whom {
-            Whom::Cluster(authorities) => return authorities.borrow().roots(),
-            Whom::Pinned(hash) => hash,
-        };
         let mut roots = RootCertStore::empty();
-        let ca = shown.iter().find(|cert| sha256_hex(cert) == *hash);
-        roots.add(ca.ok_or_else(unknown)?.clone().into_owned())?;
+        match &self.whom {
+            Whom::Cluster(authorities) => return authorities.borrow().roots(),
+            Whom::Pinned(hash) => {
+                let ca = shown.iter().find(|cert| sha256_hex(cert) == *hash);
+                roots.add(ca.ok_or_else(unknown)?.clone().into_owned())?;
+            }
+            Whom::Bundle(all) => {
+                roots.add_parsable_certificates(all.iter().cloned());
+            }
+        }
         Ok(roots)
     }
+}
+
+/// Checks name and lifetime of a certificate that is trusted as it is. Go takes one that calls itself a CA, as those of
+/// `openssl req -x509` do; rustls by itself does not.
+fn verify_listed(
+    certificate: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+    now: UnixTime,
+) -> Result<ServerCertVerified, Error> {
+    rustls::client::verify_server_name(&certificate.try_into()?, name)?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
+        .map_err(|_| CertificateError::BadEncoding)?;
+    let life = parsed.validity().not_before.timestamp()..=parsed.validity().not_after.timestamp();
+    if !life.contains(&now.as_secs().cast_signed()) {
+        return Err(CertificateError::Expired.into());
+    }
+    Ok(ServerCertVerified::assertion())
 }
 
 const fn unknown() -> Error {
@@ -141,6 +179,9 @@ impl ServerCertVerifier for Trust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if matches!(&self.whom, Whom::Bundle(all) if all.contains(end_entity)) {
+            return verify_listed(end_entity, server_name, now);
+        }
         let roots = Arc::new(self.roots(intermediates)?);
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, self.provider.clone())
             .build()

@@ -189,7 +189,7 @@ pub fn restore_into(
     if let Some(keys) = keys {
         Pki::adopt_ca(dir, &keys.ca_cert, &keys.ca_key)?;
     }
-    let member = reskiff_store::member_for(&at);
+    let member = restore::member_for(&at);
     let record = Record {
         id: member,
         founders: vec![member],

@@ -18,7 +18,7 @@ const GENERATED_BASE_BYTES_MAX: usize = 58;
 const IMMUTABLE: &str = "field is immutable";
 
 /// Fields of `metadata` that only the server writes.
-const SERVER_OWNED: [&str; 5] = [
+pub(super) const SERVER_OWNED: [&str; 5] = [
     "uid",
     "creationTimestamp",
     "deletionTimestamp",

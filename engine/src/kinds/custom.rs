@@ -325,6 +325,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(clippy::too_many_lines, reason = "a table")]
     fn each_part_of_a_schema_is_checked() {
         let schema = json!({"type": "object", "required": ["spec"], "properties": {"spec": {"type": "object",
             "required": ["size"], "properties": {

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use skiff_api::{Kind, Millis};
 
-use super::columns;
+use super::rules;
 
 fn cells(kind: Kind, object: &Value, now: Millis) -> Vec<Value> {
-    let columns = columns(kind).iter();
+    let columns = rules(kind).columns.iter();
     columns.map(|column| (column.cell)(object, now)).collect()
 }
 
@@ -236,7 +236,7 @@ fn a_pod_says_how_it_is() {
 #[test]
 fn columns_are_those_of_kubectl() {
     let names = |kind| {
-        let columns = columns(kind).iter().map(|column| {
+        let columns = rules(kind).columns.iter().map(|column| {
             let mark = if column.is_wide { "*" } else { "" };
             format!("{}{mark}", column.name)
         });

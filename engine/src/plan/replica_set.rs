@@ -86,7 +86,21 @@ fn selector(set: &Object) -> Option<LabelSelector> {
     (!selector.is_empty()).then_some(selector)
 }
 
+/// Whether a set would count a pod as its own.
+#[must_use]
+pub fn is_claimed_by(set: &Object, pod: &Object) -> bool {
+    let meta = pod.meta();
+    meta.controller()
+        .is_some_and(|owner| owner.uid == set.meta().uid)
+        && selector(set).is_some_and(|selector| selector.matches(&meta.labels))
+}
+
 fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    replica_set(state, key, None, stamper)
+}
+
+/// Plans a ReplicaSet. With a webhook's `denial` it makes no pods, and its status says why.
+pub fn replica_set(state: &State, key: &Key, denial: Option<&str>, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     let Some((set, selector)) = state.get(key).and_then(|set| Some((set, selector(set)?))) else {
         return plan;
@@ -121,7 +135,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         } else if is_open(state, &key.namespace) {
             let missing = desired - active.len();
             if missing > 0 {
-                refused = refused::why(state, set, &draft.value);
+                refused = refused::why(state, set, &draft.value).or(denial.map(str::to_owned));
             }
             let wanted = missing.saturating_sub(fresh.len());
             if wanted > 0 && refused.is_none() {

@@ -36,6 +36,12 @@ impl Tunnel {
         if (request.method(), request.uri().path()) == (&Method::POST, "/images") {
             return self.load_images(request.into_body()).await;
         }
+        if request.method() == Method::CONNECT {
+            return match self.connect(request).await {
+                Ok(()) => Answer::default(),
+                Err(status) => refusal(&status),
+            };
+        }
         let path = request.uri().path();
         let parts: Vec<&str> = path.trim_start_matches('/').split('/').collect();
         if request.method() != Method::GET {

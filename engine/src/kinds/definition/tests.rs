@@ -35,6 +35,7 @@ fn wrong(value: &Value) -> String {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "a table")]
 fn a_definition_says_what_its_kind_is() {
     type Wrong = fn(&mut Value);
     let schema = "spec.versions[0].schema.openAPIV3Schema";

@@ -1,0 +1,119 @@
+//! Admission webhooks, as their configurations describe them (`admissionregistration.k8s.io/v1`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+use crate::json::{at, int, items, text};
+use crate::{Key, Kind, LabelSelector, Resource, Subresource};
+
+/// An item of a configuration's `webhooks`, with its defaults filled in.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Webhook {
+    /// Its name, for messages.
+    pub name: String,
+    /// Where it is called.
+    pub client: ClientConfig,
+    /// The labels that an object's namespace must have.
+    pub namespaces: LabelSelector,
+    /// The labels that an object must have, before or after the change.
+    pub objects: LabelSelector,
+    /// How long a call may take.
+    pub timeout: Duration,
+    /// `failurePolicy: Ignore`: a write goes on when the call fails.
+    pub fails_open: bool,
+    /// `matchPolicy: Equivalent`: a rule for one version of a kind covers the others.
+    pub matches_equivalent: bool,
+    /// `reinvocationPolicy: IfNeeded`: it is called again if another webhook changed the object after it.
+    pub is_reinvoked: bool,
+    /// The version of `AdmissionReview` that it is sent.
+    pub review_version: &'static str,
+    rules: Vec<Value>,
+}
+
+/// How a webhook is reached.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClientConfig {
+    /// The URL; for a Service, `https://NAME.NAMESPACE.svc:PORT/PATH`.
+    pub url: String,
+    /// The Service behind the URL's host.
+    pub service: Option<Key>,
+    /// The certificates to trust, in PEM; empty for those of the server's machine.
+    pub ca_bundle: Arc<[u8]>,
+}
+
+/// The versions of `AdmissionReview` that Skiff sends. They have the same fields.
+pub const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
+
+impl Webhook {
+    /// Reads the webhooks of a configuration that was admitted.
+    pub(crate) fn read_all(configuration: &Value) -> Arc<[Self]> {
+        items(configuration, "/webhooks")
+            .iter()
+            .map(Self::read)
+            .collect()
+    }
+
+    fn read(hook: &Value) -> Self {
+        let selector = |pointer| LabelSelector::from_json(at(hook, pointer)).unwrap_or_default();
+        let mut versions = items(hook, "/admissionReviewVersions").iter();
+        let version =
+            versions.find_map(|one| REVIEW_VERSIONS.into_iter().find(|known| one == known));
+        Self {
+            name: text(hook, "/name").to_owned(),
+            client: ClientConfig::read(at(hook, "/clientConfig")),
+            namespaces: selector("/namespaceSelector"),
+            objects: selector("/objectSelector"),
+            timeout: Duration::from_secs(int(hook, "/timeoutSeconds").unsigned_abs()),
+            fails_open: text(hook, "/failurePolicy") == "Ignore",
+            matches_equivalent: text(hook, "/matchPolicy") == "Equivalent",
+            is_reinvoked: text(hook, "/reinvocationPolicy") == "IfNeeded",
+            review_version: version.unwrap_or("v1"),
+            rules: items(hook, "/rules").to_vec(),
+        }
+    }
+
+    /// Whether one of its rules names an operation (`CREATE`) on a resource or subresource.
+    #[must_use]
+    pub fn covers(&self, operation: &str, of: &Resource, part: Option<Subresource>) -> bool {
+        let (info, part) = (of.kind().info(), part.map_or("", Subresource::path));
+        let fits = |pattern: &str, word: &str| pattern == "*" || pattern == word;
+        self.rules.iter().any(|rule| {
+            let words = |pointer| items(rule, pointer).iter().filter_map(Value::as_str);
+            let names = |pointer, word| words(pointer).any(|pattern| fits(pattern, word));
+            let mut resources =
+                words("/resources").map(|one| one.split_once('/').unwrap_or((one, "")));
+            names("/apiGroups", of.group())
+                && names("/apiVersions", of.version())
+                && names("/operations", operation)
+                && fits(text(rule, "/scope"), info.scope.word())
+                && resources.any(|(plural, sub)| fits(plural, info.plural) && fits(sub, part))
+        })
+    }
+}
+
+impl ClientConfig {
+    fn read(config: &Value) -> Self {
+        let service = config.get("service").map(|service| {
+            Key::new(
+                Kind::Service,
+                text(service, "/namespace"),
+                text(service, "/name"),
+            )
+        });
+        let (port, path) = (int(config, "/service/port"), text(config, "/service/path"));
+        let url = match &service {
+            Some(key) => format!("https://{}.{}.svc:{port}{path}", key.name, key.namespace),
+            None => text(config, "/url").to_owned(),
+        };
+        let ca_bundle = STANDARD.decode(text(config, "/caBundle").replace(['\r', '\n'], ""));
+        Self {
+            url,
+            service,
+            ca_bundle: ca_bundle.unwrap_or_default().into(),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! HTTPS to webhooks. TLS ends here and at the webhook: an agent in between carries bytes that it cannot read.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use http::header::{ACCEPT, CONTENT_TYPE, HOST};
+use http::uri::Authority;
+use http::{Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use rand::seq::SliceRandom as _;
+use rustls::pki_types::ServerName;
+use skiff_api::webhook::{ClientConfig, Webhook};
+use skiff_engine::State;
+use skiff_engine::webhook::{Backend, backends};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+use tokio_rustls::TlsConnector;
+
+use crate::nodes::Nodes;
+use crate::pki::bundle_tls;
+
+/// Calls to one webhook at once: one that hangs uses up neither descriptors nor an agent's streams.
+const CALLS_MAX: usize = 16;
+/// Idle connections that are kept, to all webhooks together; the oldest go first.
+const IDLE_MAX: usize = 32;
+/// The largest answer: a patch in base64 that replaces the largest object.
+const ANSWER_BYTES_MAX: usize = 6 << 20;
+
+type Failed = Box<dyn std::error::Error + Send + Sync>;
+
+/// The way to the cluster's webhooks.
+pub(crate) struct Webhooks {
+    nodes: Nodes,
+    /// The free places of each webhook that is being called.
+    places: Mutex<BTreeMap<ClientConfig, Arc<Semaphore>>>,
+    idle: Mutex<Vec<Connection>>,
+}
+
+struct Connection {
+    config: ClientConfig,
+    backend: Backend,
+    sender: SendRequest<Full<Bytes>>,
+}
+
+impl Webhooks {
+    /// Reaches pods through these agents.
+    pub(crate) fn new(nodes: Nodes) -> Self {
+        Self {
+            nodes,
+            places: Mutex::default(),
+            idle: Mutex::default(),
+        }
+    }
+
+    /// Sends a review, and returns the body of the answer.
+    ///
+    /// # Errors
+    /// Why no successful answer came within the webhook's time-out.
+    pub(super) async fn post(
+        &self,
+        state: &State,
+        hook: &Webhook,
+        review: Bytes,
+    ) -> Result<Bytes, String> {
+        let why = match tokio::time::timeout(hook.timeout, self.call(state, hook, review)).await {
+            Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_body()),
+            Ok(Ok(answer)) => format!("the webhook answered {}", answer.status()),
+            Ok(Err(err)) => err.to_string(),
+            Err(_) => "context deadline exceeded".to_owned(),
+        };
+        Err(format!(
+            "failed to call webhook: Post {:?}: {why}",
+            hook.client.url
+        ))
+    }
+
+    async fn call(
+        &self,
+        state: &State,
+        hook: &Webhook,
+        review: Bytes,
+    ) -> Result<Response<Bytes>, Failed> {
+        let config = &hook.client;
+        let uri: Uri = config.url.parse()?;
+        let (host, port) = (
+            uri.host().unwrap_or("").trim_matches(['[', ']']),
+            uri.port_u16().unwrap_or(443),
+        );
+        let request = Request::post(format!(
+            "{}?timeout={}s",
+            uri.path(),
+            hook.timeout.as_secs()
+        ))
+        .header(HOST, uri.authority().map_or("", Authority::as_str))
+        .header(ACCEPT, "application/json")
+        .header(CONTENT_TYPE, "application/json")
+        .body(Full::new(review))?;
+        let mut backends = match &config.service {
+            Some(service) => backends(state, service, port)?,
+            None => vec![Backend::Host(host.to_owned(), port)],
+        };
+        let _place = self.places(config).acquire_owned().await?;
+        // The webhook may have closed an idle connection just now; a new one is tried then.
+        if let Some(idle) = self.take_idle(config, &backends)
+            && let Ok(answer) = self.exchange(idle, request.clone()).await
+        {
+            return Ok(answer);
+        }
+        backends.shuffle(&mut rand::rng());
+        let mut failure = Failed::from("no endpoints available");
+        for backend in backends {
+            match self.connect(config, host, backend).await {
+                Ok(connection) => return self.exchange(connection, request).await,
+                Err(err) => failure = err,
+            }
+        }
+        Err(failure)
+    }
+
+    fn places(&self, config: &ClientConfig) -> Arc<Semaphore> {
+        let mut all = lock(&self.places);
+        all.retain(|_, places| Arc::strong_count(places) > 1);
+        Arc::clone(
+            all.entry(config.clone())
+                .or_insert_with(|| Arc::new(Semaphore::new(CALLS_MAX))),
+        )
+    }
+
+    fn take_idle(&self, config: &ClientConfig, backends: &[Backend]) -> Option<Connection> {
+        let mut idle = lock(&self.idle);
+        idle.retain(|one| !one.sender.is_closed());
+        let place = idle
+            .iter()
+            .rposition(|one| one.config == *config && backends.contains(&one.backend))?;
+        Some(idle.remove(place))
+    }
+
+    async fn connect(
+        &self,
+        config: &ClientConfig,
+        host: &str,
+        backend: Backend,
+    ) -> Result<Connection, Failed> {
+        let stream: Box<dyn Stream> = match &backend {
+            Backend::Pod { node, uid, port } => Box::new(
+                self.nodes
+                    .connect(node, uid, *port)
+                    .await
+                    .map_err(|status| status.message)?,
+            ),
+            Backend::Host(host, port) => {
+                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                stream.set_nodelay(true)?;
+                Box::new(stream)
+            }
+        };
+        let tls = TlsConnector::from(Arc::new(bundle_tls(&config.ca_bundle)?));
+        let stream = tls
+            .connect(ServerName::try_from(host.to_owned())?, stream)
+            .await?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // Ends when the sender is dropped.
+        tokio::spawn(connection);
+        Ok(Connection {
+            config: config.clone(),
+            backend,
+            sender,
+        })
+    }
+
+    /// Sends a request, takes the whole answer, and keeps the connection for the next one.
+    async fn exchange(
+        &self,
+        mut connection: Connection,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, Failed> {
+        connection.sender.ready().await?;
+        let (head, body) = connection.sender.send_request(request).await?.into_parts();
+        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?;
+        let mut idle = lock(&self.idle);
+        if idle.len() == IDLE_MAX {
+            idle.remove(0);
+        }
+        idle.push(connection);
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,167 @@
+//! Admission webhooks: which ones a write concerns, what they are asked, what their answers mean, and where they run.
+//! Follows Kubernetes' "Dynamic Admission Control". Never calls one: `control-plane/src/webhooks.rs` does.
+
+mod backends;
+mod verdict;
+
+use serde_json::{Value, json};
+use skiff_api::webhook::Webhook;
+use skiff_api::{Key, Kind, Labels, Resource, Subresource, View, json};
+
+use crate::State;
+
+pub use backends::{Backend, backends};
+pub use verdict::Verdict;
+
+/// What a write does to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "Kubernetes' own words")]
+pub enum Operation {
+    Create,
+    Update,
+    Delete,
+}
+
+impl Operation {
+    /// Its name in rules and reviews, and the kind of its options.
+    const fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Create => ("CREATE", "CreateOptions"),
+            Self::Update => ("UPDATE", "UpdateOptions"),
+            Self::Delete => ("DELETE", "DeleteOptions"),
+        }
+    }
+}
+
+/// A write, without its objects. Those are in the [`Resource::internal`] version, and null where there is none.
+#[derive(Clone, Copy, Debug)]
+pub struct Attempt<'a> {
+    /// What it does.
+    pub operation: Operation,
+    /// The resource that the request names.
+    pub of: &'a Resource,
+    /// The subresource that the request names.
+    pub part: Option<Subresource>,
+    /// The object's namespace; empty for cluster-scoped kinds.
+    pub namespace: &'a str,
+    /// The object's name; empty if only the object has it.
+    pub name: &'a str,
+    /// The writer's name.
+    pub user: &'a str,
+    /// The writer's groups.
+    pub groups: &'a [String],
+    /// Whether nothing will be stored.
+    pub dry_run: bool,
+}
+
+/// A webhook whose rules cover a write.
+#[derive(Clone, Debug)]
+pub struct Match<'a> {
+    /// The webhook.
+    pub hook: &'a Webhook,
+    /// Whether it may change the object.
+    pub is_mutating: bool,
+    /// The version in which it is sent objects.
+    pub of: Resource,
+}
+
+impl Attempt<'_> {
+    /// The webhooks whose rules cover the write, in the order in which they are called.
+    #[must_use]
+    pub fn matches<'s>(&self, state: &'s State) -> Vec<Match<'s>> {
+        let mut found = Vec::new();
+        // A webhook that fails must never keep administrators from removing it.
+        if self.of.group() == Kind::MutatingWebhookConfiguration.info().group {
+            return found;
+        }
+        for configuration in state.webhook_configurations() {
+            let View::Webhooks(hooks) = configuration.view() else {
+                continue;
+            };
+            let is_mutating = configuration.kind() == Kind::MutatingWebhookConfiguration;
+            found.extend(hooks.iter().filter_map(|hook| {
+                let of = self.version_for(hook)?;
+                Some(Match {
+                    hook,
+                    is_mutating,
+                    of,
+                })
+            }));
+        }
+        found
+    }
+
+    fn version_for(&self, hook: &Webhook) -> Option<Resource> {
+        let others = self.of.versions().filter(|_| hook.matches_equivalent);
+        let mut versions = std::iter::once(self.of.clone()).chain(others);
+        versions.find(|of| hook.covers(self.operation.words().0, of, self.part))
+    }
+
+    /// Whether a webhook's selectors take the object, as it was or as it shall be.
+    #[must_use]
+    pub fn is_selected(&self, state: &State, hook: &Webhook, old: &Value, new: &Value) -> bool {
+        let labels = |object: &Value| Labels::from_json(Some(json::at(object, "/metadata/labels")));
+        let mut objects = [new, old].into_iter().filter(|one| !one.is_null());
+        let in_namespace = match self.of.kind() {
+            Kind::Namespace => objects
+                .clone()
+                .take(1)
+                .all(|own| hook.namespaces.matches(&labels(own))),
+            _ => state
+                .get(&Key::cluster(Kind::Namespace, self.namespace))
+                .is_none_or(|namespace| hook.namespaces.matches(&namespace.meta().labels)),
+        };
+        in_namespace && objects.any(|object| hook.objects.matches(&labels(object)))
+    }
+
+    /// The `AdmissionReview` that a webhook is sent.
+    #[must_use]
+    pub fn review(&self, to: &Match<'_>, uid: &str, old: &Value, new: &Value) -> Value {
+        let kind = |of: &Resource| {
+            let (group, version, kind) = of.body_kind(self.part);
+            json!({"group": group, "version": version, "kind": kind})
+        };
+        let plural = self.of.kind().info().plural;
+        let resource = |of: &Resource| json!({"group": of.group(), "version": of.version(), "resource": plural});
+        let (operation, options) = self.operation.words();
+        let name = if self.name.is_empty() {
+            json::name(new)
+        } else {
+            self.name
+        };
+        let namespace = if self.of.kind() == Kind::Namespace {
+            name
+        } else {
+            self.namespace
+        };
+        let groups = self.groups.iter().map(String::as_str);
+        let groups: Vec<&str> = groups.chain(["system:authenticated"]).collect();
+        let part = self.part.map_or("", Subresource::path);
+        let mut request = json!({
+            "uid": uid, "operation": operation, "name": name, "namespace": namespace,
+            "kind": kind(&to.of), "resource": resource(&to.of), "subResource": part,
+            "requestKind": kind(self.of), "requestResource": resource(self.of), "requestSubResource": part,
+            "userInfo": {"username": self.user, "groups": groups},
+            "object": self.shown(to, new), "oldObject": self.shown(to, old),
+            "dryRun": self.dry_run, "options": {"apiVersion": "meta.k8s.io/v1", "kind": options},
+        });
+        crate::admit::map(&mut request).retain(|_, value| *value != "");
+        let version = format!("admission.k8s.io/{}", to.hook.review_version);
+        json!({"apiVersion": version, "kind": "AdmissionReview", "request": request})
+    }
+
+    /// Whether the write brings an object of the resource's own kind, unlike a Scale or an Eviction.
+    #[must_use]
+    pub fn is_of_own_kind(&self) -> bool {
+        self.of.body_kind(self.part) == self.of.body_kind(None)
+    }
+
+    /// An object in the version that a webhook is sent.
+    fn shown(&self, to: &Match<'_>, object: &Value) -> Value {
+        let mut object = object.clone();
+        if self.is_of_own_kind() {
+            self.of.internal().convert(&mut object, &to.of);
+        }
+        object
+    }
+}

@@ -1,0 +1,87 @@
+//! Where a server finds what is behind a Service. Servers are not on the pods' network, so pods are reached through
+//! their agents.
+
+use std::sync::Arc;
+
+use serde_json::Value;
+use skiff_api::json::{at, int, items, text};
+use skiff_api::{Key, Kind, Uid};
+
+use crate::State;
+
+/// The label by which an EndpointSlice names its Service.
+const SERVICE_NAME: &str = "kubernetes.io/service-name";
+
+/// A TCP port that a server can connect to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Backend {
+    /// A port of a pod.
+    Pod {
+        /// The node whose agent connects to it.
+        node: Arc<str>,
+        /// The pod.
+        uid: Uid,
+        /// The port.
+        port: u16,
+    },
+    /// A port of a host outside the cluster, by name or address.
+    Host(String, u16),
+}
+
+/// The ready endpoints behind a port of a Service: at least one.
+///
+/// # Errors
+/// Why there is none, in Kubernetes' words.
+pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, String> {
+    let name = &*key.name;
+    let service = state
+        .get(key)
+        .ok_or_else(|| format!("service {name:?} not found"))?
+        .to_value();
+    if text(&service, "/spec/type") == "ExternalName" {
+        return Ok(vec![Backend::Host(
+            text(&service, "/spec/externalName").to_owned(),
+            port,
+        )]);
+    }
+    let mut ports = items(&service, "/spec/ports").iter();
+    let found =
+        ports.find(|one| int(one, "/port") == i64::from(port) && text(one, "/protocol") == "TCP");
+    let found =
+        found.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+    let slices = state.list(Kind::EndpointSlice, Some(&key.namespace));
+    let mut backends = Vec::new();
+    for slice in slices.filter(|slice| slice.meta().labels.get(SERVICE_NAME) == Some(name)) {
+        let slice = slice.to_value();
+        let target = items(&slice, "/ports")
+            .iter()
+            .find(|one| text(one, "/name") == text(found, "/name"));
+        let Some(port) = target.and_then(|one| u16::try_from(int(one, "/port")).ok()) else {
+            continue;
+        };
+        let ready = items(&slice, "/endpoints")
+            .iter()
+            .filter(|one| at(one, "/conditions/ready") != false);
+        backends.extend(ready.filter_map(|one| backend(state, &key.namespace, one, port)));
+    }
+    if backends.is_empty() {
+        return Err(format!("no endpoints available for service {name:?}"));
+    }
+    Ok(backends)
+}
+
+fn backend(state: &State, namespace: &str, endpoint: &Value, port: u16) -> Option<Backend> {
+    if text(endpoint, "/targetRef/kind") != "Pod" {
+        return Some(Backend::Host(
+            text(endpoint, "/addresses/0").to_owned(),
+            port,
+        ));
+    }
+    let pod = state.get(&Key::new(
+        Kind::Pod,
+        namespace,
+        text(endpoint, "/targetRef/name"),
+    ))?;
+    let (node, uid) = (pod.pod()?.node.clone()?, pod.meta().uid.clone());
+    Some(Backend::Pod { node, uid, port })
+}

@@ -1,0 +1,138 @@
+//! What the answer of a webhook means. Worded as kube-apiserver words it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::Deserialize as _;
+use serde_json::Value;
+use skiff_api::json::{at, flag, int, items, text};
+use skiff_api::schema::Type;
+use skiff_api::{Details, Reason, Status};
+
+use super::{Attempt, Match};
+use crate::patch::{self, Dialect};
+
+/// Warnings of one webhook, and letters of each: they become headers, and clients bound the size of those.
+const WARNINGS_MAX: usize = 16;
+const WARNING_LETTERS_MAX: usize = 512;
+
+/// The answer of a webhook. The default allows the write as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// The answer to the writer, if the write is denied.
+    pub denial: Option<Status>,
+    /// What the writer is told in any case.
+    pub warnings: Vec<String>,
+    /// The operations of a JSON patch.
+    pub patch: Vec<Value>,
+}
+
+impl Verdict {
+    /// Reads the answer to the review with this uid.
+    ///
+    /// # Errors
+    /// Why the body is no such answer: the call has failed then.
+    pub fn read(from: &Match<'_>, uid: &str, body: &[u8]) -> Result<Self, String> {
+        let review: Value = serde_json::from_slice(body).map_err(|err| err.to_string())?;
+        let response = review
+            .get("response")
+            .ok_or("webhook response was absent")?;
+        let found = text(response, "/uid");
+        if found != uid && from.hook.review_version == "v1" {
+            return Err(format!("expected response.uid={uid:?}, got {found:?}"));
+        }
+        let patch = match text(response, "/patch") {
+            "" => None,
+            _ if !from.is_mutating => {
+                return Err("validating webhook may not return response.patch".into());
+            }
+            patch => {
+                let patch = STANDARD
+                    .decode(patch)
+                    .map_err(|err| format!("response.patch: {err}"))?;
+                serde_json::from_slice(&patch).map_err(|err| format!("response.patch: {err}"))?
+            }
+        };
+        let warnings = items(response, "/warnings")
+            .iter()
+            .filter_map(Value::as_str);
+        let warnings = warnings.map(|one| one.chars().take(WARNING_LETTERS_MAX).collect());
+        Ok(Self {
+            denial: (!flag(response, "/allowed"))
+                .then(|| denial(&from.hook.name, at(response, "/status"))),
+            warnings: warnings.take(WARNINGS_MAX).collect(),
+            patch: patch.unwrap_or_default(),
+        })
+    }
+
+    /// What a failed call comes to, by the webhook's `failurePolicy`.
+    #[must_use]
+    pub fn failed(from: &Match<'_>, why: &str) -> Self {
+        let why = format!("failed calling webhook {:?}: {why}", from.hook.name);
+        Self {
+            denial: (!from.hook.fails_open).then(|| internal(&why)),
+            ..Self::default()
+        }
+    }
+}
+
+impl Attempt<'_> {
+    /// The object with a webhook's patch applied, and without fields that its kind does not have.
+    ///
+    /// # Errors
+    /// 500 if the patch does not apply, or makes no object of the kind.
+    pub fn patched(
+        &self,
+        by: &Match<'_>,
+        object: &Value,
+        patch: Vec<Value>,
+    ) -> Result<Value, Status> {
+        let wrong = |why: String| {
+            internal(&format!(
+                "the patch of admission webhook {:?}: {why}",
+                by.hook.name
+            ))
+        };
+        let patched = patch::apply(
+            Dialect::Json,
+            Type::any(),
+            self.shown(by, object),
+            patch.into(),
+        );
+        let mut patched = patched.map_err(|err| wrong(err.to_string()))?;
+        if !object.is_object() || !patched.is_object() {
+            return Err(wrong("there is no object to write".into()));
+        }
+        if self.is_of_own_kind() {
+            let conformed = match by.of.custom() {
+                Some(custom) => custom.structure.prune(&mut patched),
+                None => by.of.schema().conform(&mut patched),
+            };
+            conformed.map_err(|err| wrong(err.to_string()))?;
+            by.of.convert(&mut patched, &self.of.internal());
+        }
+        Ok(patched)
+    }
+}
+
+fn internal(why: &str) -> Status {
+    Status::failure(
+        Reason::InternalError,
+        format!("Internal error occurred: {why}"),
+    )
+}
+
+fn denial(name: &str, said: &Value) -> Status {
+    let reason = text(said, "/reason");
+    let why = match (text(said, "/message"), reason) {
+        ("", "") => " without explanation".to_owned(),
+        ("", why) | (why, _) => format!(": {why}"),
+    };
+    let message = format!("admission webhook {name:?} denied the request{why}");
+    let code = u16::try_from(int(said, "/code")).ok();
+    Status {
+        code: code.filter(|code| (400..600).contains(code)).unwrap_or(400),
+        reason: reason.to_owned(),
+        details: Some(Details::deserialize(at(said, "/details")).unwrap_or_default()),
+        ..Status::failure(Reason::BadRequest, message)
+    }
+}
