@@ -267,7 +267,8 @@ impl Object {
         out.extend_from_slice(head.get(self.data.json..).unwrap_or_default());
         if self.revision != Revision(0) {
             out.extend_from_slice(b"\"resourceVersion\":\"");
-            out.extend_from_slice(self.revision.to_string().as_bytes());
+            // A vector takes every write.
+            drop(serde_json::to_writer(&mut *out, &self.revision.0));
             out.extend_from_slice(b"\",");
         }
         out.extend_from_slice(tail);

@@ -52,6 +52,10 @@ use args::{Ask, Cli, Command, Connection};
 use connect::Cluster;
 use error::CliError;
 
+/// Objects are made on one thread and freed on another, which is slow with glibc's allocator.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,

@@ -49,7 +49,7 @@ impl Gate for Intake {
         if request.body().is_end_stream() {
             return Ok((request, None));
         }
-        let taken = self.take_in(request).await;
+        let taken = Box::pin(self.take_in(request)).await;
         taken.map_err(|refused| reply::status(&refused))
     }
 }

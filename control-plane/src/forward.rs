@@ -56,7 +56,7 @@ impl Gate for Forwarder {
         if anybody || step(self.role(), forwarded) == Step::Here {
             return Ok((request, ()));
         }
-        match self.place(request, forwarded).await {
+        match Box::pin(self.place(request, forwarded)).await {
             Ok(Placed::Here(request)) => Ok((request, ())),
             Ok(Placed::Answered(response)) => Err(response),
             Err(refused) => Err(reply::status(&refused)),

@@ -131,7 +131,7 @@ impl Api {
                 .map_or(auth::unauthorized().into(), |_| not_found()));
         };
         let Route::Objects(target) = route else {
-            return self.about(&route, &who, &parts, body).await;
+            return Box::pin(self.about(&route, &who, &parts, body)).await;
         };
         let origin = who.origin;
         let who = who.identity.cloned().ok_or_else(auth::unauthorized)?;
@@ -150,7 +150,7 @@ impl Api {
         call.authorize(call.verb).await?;
         let term = call.api.store.term();
         let answered = if is_heavy(&body) {
-            call.api.apart(dispatch(&call, body)).await
+            Box::pin(call.api.apart(dispatch(&call, body))).await
         } else {
             dispatch(&call, body).await
         };
@@ -277,21 +277,26 @@ fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<R
     }
 }
 
+/// The larger futures are boxed: each request would otherwise carry, and copy, room for the largest.
 async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
     use skiff_api::Subresource::{Binding, Eviction, Log, Resize, Scale, Status};
     match (call.verb, call.target.subresource) {
         (Verb::Get, None | Some(Status | Resize)) => read::object(call).await,
         (Verb::Get, Some(Scale)) => read::scale(call).await,
-        (Verb::Get, Some(Log)) => pod::log(call).await,
-        (Verb::List, None) => list::answer(call).await,
-        (Verb::Watch, None) => watching::answer(call).await,
-        (Verb::Create, None) => create::answer(call, body).await,
-        (Verb::Create, Some(Binding)) => pod::bind(call, body).await,
-        (Verb::Create, Some(Eviction)) => pod::evict(call, body).await,
-        (Verb::Update, None | Some(Status | Scale | Resize)) => change::update(call, body).await,
-        (Verb::Patch, None | Some(Status | Scale | Resize)) => change::patch(call, body).await,
-        (Verb::Delete, None) => remove::object(call, body).await,
-        (Verb::DeleteCollection, None) => remove::collection(call, body).await,
+        (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
+        (Verb::List, None) => Box::pin(list::answer(call)).await,
+        (Verb::Watch, None) => Box::pin(watching::answer(call)).await,
+        (Verb::Create, None) => Box::pin(create::answer(call, body)).await,
+        (Verb::Create, Some(Binding)) => Box::pin(pod::bind(call, body)).await,
+        (Verb::Create, Some(Eviction)) => Box::pin(pod::evict(call, body)).await,
+        (Verb::Update, None | Some(Status | Scale | Resize)) => {
+            Box::pin(change::update(call, body)).await
+        }
+        (Verb::Patch, None | Some(Status | Scale | Resize)) => {
+            Box::pin(change::patch(call, body)).await
+        }
+        (Verb::Delete, None) => Box::pin(remove::object(call, body)).await,
+        (Verb::DeleteCollection, None) => Box::pin(remove::collection(call, body)).await,
         (..) => Err(not_allowed()),
     }
 }

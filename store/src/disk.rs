@@ -18,7 +18,10 @@ pub use memory::MemoryDisk;
 
 /// Zeros are written and synced in slices of this size, so that preparing a file never queues
 /// more than this much in front of somebody else's fdatasync.
-const ZERO_SLICE_BYTES: usize = 1 << 20;
+const ZERO_SLICE_BYTES: u64 = 1 << 20;
+/// Zeros in one write. Linux caches a file in folios as large as the writes that made them, and each later write and
+/// sync walks over its whole folio.
+const ZERO_WRITE_BYTES: usize = 16 << 10;
 
 /// A file system, as far as durable storage needs one. Paths are below one data directory.
 pub trait Disk: Send + Sync + fmt::Debug {
@@ -182,15 +185,17 @@ impl Disk for RealDisk {
 }
 
 fn write_zeros(file: &File, len: u64) -> io::Result<()> {
-    let zeros = vec![0_u8; ZERO_SLICE_BYTES];
+    let zeros = vec![0_u8; ZERO_WRITE_BYTES];
     let mut at = 0;
     while at < len {
         let slice = usize::try_from(len - at)
             .unwrap_or(usize::MAX)
             .min(zeros.len());
         file.write_all_at(zeros.get(..slice).unwrap_or_default(), at)?;
-        file.sync_data()?;
         at += slice as u64;
+        if at < len && at.is_multiple_of(ZERO_SLICE_BYTES) {
+            file.sync_data()?;
+        }
     }
     file.sync_all()
 }

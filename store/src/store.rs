@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, SystemTime};
 
-use skiff_api::Millis;
+use skiff_api::{Millis, Object, Revision};
 use skiff_engine::{Change, Command, Outcome, State, Write};
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -131,6 +131,8 @@ struct Inner {
     inbox: Arc<Inbox>,
     /// Reads that may still wait for an answer.
     readers: Semaphore,
+    /// The revision of the list of servers, and the format that they all understand.
+    format: Mutex<(Option<Revision>, u16)>,
     threads: Mutex<Threads>,
 }
 
@@ -215,7 +217,7 @@ impl Store {
         if needed <= FORMAT_OLDEST {
             return Ok(());
         }
-        let written = write_format(&members::of(&self.state()));
+        let written = self.write_format();
         if needed > written {
             let kind = newest.key().kind.info().name;
             return Err(ProposeError::TooNew {
@@ -225,6 +227,21 @@ impl Store {
             });
         }
         Ok(())
+    }
+
+    /// The format that all servers understand. Their list is read again only when it has changed.
+    fn write_format(&self) -> u16 {
+        let state = self.state();
+        let revision = state.get(&members::key()).map(Object::revision);
+        let mut known = self
+            .inner
+            .format
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if known.0 != revision {
+            *known = (revision, write_format(&members::of(&state)));
+        }
+        known.1
     }
 
     /// The latest applied state, which may lag behind the leader's on a follower.

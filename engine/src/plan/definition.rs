@@ -25,16 +25,15 @@ pub(super) const CONTROLLER: Controller = Controller {
 
 fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let key = change.key();
-    let definition = if key.kind.is_custom() {
-        definition_key(key.kind)
-    } else {
-        key.clone()
+    let definition = match key.kind {
+        Kind::CustomResourceDefinition => key.clone(),
+        kind if kind.is_custom() => definition_key(kind),
+        _ => return Vec::new(),
     };
     let is_ending = state
         .get(&definition)
         .is_some_and(|object| object.meta().deletion.is_some());
-    let concerns = definition.kind == Kind::CustomResourceDefinition && is_ending;
-    concerns.then_some(definition).into_iter().collect()
+    is_ending.then_some(definition).into_iter().collect()
 }
 
 fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {

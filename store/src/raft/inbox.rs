@@ -115,7 +115,10 @@ impl Inbox {
             return;
         }
         inner.mail.proposals.extend(proposals);
-        if inner.taking_proposals {
+        // One wake-up is enough, and a driver that is woken under the lock would wait for it.
+        let wakes = std::mem::take(&mut inner.taking_proposals);
+        drop(inner);
+        if wakes {
             self.arrived.notify_one();
         }
     }
@@ -163,6 +166,7 @@ impl Inbox {
             put(&mut inner.mail);
             inner.nudged = true;
         }
+        drop(inner);
         self.arrived.notify_one();
     }
 
@@ -173,8 +177,7 @@ impl Inbox {
 
     /// Tells that a ready and all before it are durable.
     pub(super) fn durable(&self, number: u64) {
-        let mut inner = self.lock();
-        inner.mail.durable = Some(number);
+        self.lock().mail.durable = Some(number);
         self.arrived.notify_one();
     }
 

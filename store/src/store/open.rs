@@ -231,6 +231,7 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
         shared,
         inbox,
         readers: Semaphore::new(READERS_MAX),
+        format: Mutex::new((None, skiff_engine::FORMAT)),
         threads: Mutex::new(threads),
     };
     // In the order in which they end.
