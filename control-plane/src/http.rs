@@ -120,16 +120,7 @@ impl Api {
         let (mut parts, body) = request.into_parts();
         let socket = Handshake::take(&mut parts)?;
         let who = Who::of(&parts, request::now())?;
-        let find = |group: &str, version: &str, plural: &str| {
-            let own = Resource::by_path(group, version, plural);
-            own.or_else(|| self.store.state().resource(group, version, plural))
-        };
-        let Some(route) = Route::parse(parts.uri.path(), &find) else {
-            // Whoever is nobody does not learn which paths there are.
-            return Err(who
-                .identity
-                .map_or(auth::unauthorized().into(), |_| not_found()));
-        };
+        let route = self.route(parts.uri.path(), &who).await?;
         let Route::Objects(target) = route else {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
         };
@@ -166,6 +157,21 @@ impl Api {
         }
     }
 
+    /// Where a path leads. Clients give up a kind that is not found, so the latest state is asked before that is said.
+    async fn route(&self, path: &str, who: &Who<'_>) -> Result<Route, Refused> {
+        let find = |group: &str, version: &str, plural: &str| {
+            let own = Resource::by_path(group, version, plural);
+            own.or_else(|| self.store.state().resource(group, version, plural))
+        };
+        if let Some(route) = Route::parse(path, &find) {
+            return Ok(route);
+        }
+        // Strangers do not learn which paths there are.
+        who.identity.ok_or_else(auth::unauthorized)?;
+        self.read().await?;
+        Route::parse(path, &find).ok_or_else(not_found)
+    }
+
     /// Answers what is asked about the API itself.
     async fn about(
         &self,
@@ -175,6 +181,10 @@ impl Api {
         body: Body,
     ) -> Result<Response, Refused> {
         let path = parts.uri.path();
+        let path = path
+            .strip_suffix('/')
+            .filter(|rest| !rest.is_empty())
+            .unwrap_or(path);
         let is_review = matches!(route, Route::Review(_));
         let method = if is_review { "POST" } else { "GET" };
         permit(&self.store, who, &What::Path { method, path }).await?;
@@ -191,7 +201,7 @@ impl Api {
                 access::review(self, who, *asked, &parts.headers, body).await
             }
             (route, _) => {
-                describe(route, &parts.headers, &self.store.state()).ok_or_else(not_found)
+                describe(route, &parts.headers, &self.read().await?).ok_or_else(not_found)
             }
         }
     }
@@ -266,6 +276,7 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
 /// Answers questions about the API itself.
 fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
     match route {
+        Route::Root => Some(discovery::root(state)),
         Route::CoreVersions => Some(discovery::core_versions(headers, state)),
         Route::Groups => Some(discovery::groups(headers, state)),
         Route::Group(name) => discovery::group(name, state),

@@ -206,11 +206,15 @@ pub fn update_status(
     let status = value.get_mut("status").map(Value::take);
     replace_status(rules.lasting_status, &mut new, status);
     let brought = value.get_mut("metadata").and_then(Value::as_object_mut);
-    // The status of a custom resource comes alone.
-    if let Some(brought) = brought.filter(|_| !kind.is_custom()) {
-        let meta = entry(&mut new, "metadata");
-        metadata::restore_beside_status(kind, meta, brought);
-        *meta = std::mem::take(brought);
+    let meta = entry(&mut new, "metadata");
+    match brought {
+        // The status of a custom resource brings no metadata but its owners.
+        Some(brought) if kind.is_custom() => meta.extend(brought.remove_entry("managedFields")),
+        Some(brought) => {
+            metadata::restore_beside_status(kind, meta, brought);
+            *meta = std::mem::take(brought);
+        }
+        None => {}
     }
     if kind.is_custom() {
         complete(&of, &mut new);

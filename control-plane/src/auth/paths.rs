@@ -36,6 +36,7 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("GET", "/readyz", Everybody),
     ("GET", "/healthz", Everybody),
     ("GET", "/version", Everybody),
+    ("GET", "/", Admins),
     ("GET", "/api", Known),
     ("GET", "/api/*", Known),
     ("GET", "/apis", Known),

@@ -35,6 +35,22 @@ const OTHER_GROUPS: [&str; 3] = ["authentication.k8s.io", "authorization.k8s.io"
 /// The commit of this build; empty for development builds and where nobody knows it.
 const COMMIT: &str = env!("SKIFF_COMMIT");
 
+/// `/`.
+pub(super) fn root(state: &State) -> Response {
+    let fixed = "/api /api/v1 /apis /healthz /livez /openapi/v2 /openapi/v3 /readyz /version";
+    let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+    for Group { name, versions } in Groups::named(state).0 {
+        paths.push(format!("/apis/{name}"));
+        paths.extend(
+            versions
+                .iter()
+                .map(|(version, _)| format!("/apis/{name}/{version}")),
+        );
+    }
+    paths.sort();
+    reply::value(StatusCode::OK, &json!({"paths": paths}))
+}
+
 /// `/version`.
 pub(super) fn version() -> Response {
     let version = json!({

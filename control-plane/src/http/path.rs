@@ -11,6 +11,8 @@ use super::query::percent_decode;
 /// What a path leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
+    /// `/`: the paths below it.
+    Root,
     /// `/livez`, `/readyz`, `/healthz`.
     Health,
     /// `/version`.
@@ -83,6 +85,7 @@ impl Route {
         let parts = parts?;
         let parts: Vec<&str> = parts.iter().map(AsRef::as_ref).collect();
         match parts.as_slice() {
+            [""] => Some(Self::Root),
             ["livez" | "readyz" | "healthz"] => Some(Self::Health),
             ["version"] => Some(Self::Version),
             ["api"] => Some(Self::CoreVersions),
@@ -232,7 +235,7 @@ mod tests {
             ("/api/v1/namespaces/shop/pods/a/log/b", "nowhere"),
             ("/apis/apps/v1/pods", "nowhere"),
             ("/api/v1/namespaces/%ff/pods", "nowhere"),
-            ("/", "nowhere"),
+            ("/", "Root"),
             ("", "nowhere"),
         ];
         for (path, expected) in cases {

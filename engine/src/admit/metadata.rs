@@ -132,14 +132,14 @@ pub(super) fn validate(kind: Kind, object: &At<'_, '_>, errors: &mut Errors) {
     labels(&meta.field("labels"), errors);
     annotations(&meta.field("annotations"), errors);
     owners(&meta.field("ownerReferences"), errors);
-    finalizers(&meta.field("finalizers"), errors);
+    finalizers(kind, &meta.field("finalizers"), errors);
 }
 
 /// Checks the metadata of a pod template, which names nothing yet.
 pub(crate) fn validate_template(meta: &At<'_, '_>, errors: &mut Errors) {
     labels(&meta.field("labels"), errors);
     annotations(&meta.field("annotations"), errors);
-    finalizers(&meta.field("finalizers"), errors);
+    finalizers(Kind::Pod, &meta.field("finalizers"), errors);
 }
 
 /// Checks what of the metadata may not change.
@@ -216,12 +216,13 @@ fn owners(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn finalizers(at: &At<'_, '_>, errors: &mut Errors) {
+fn finalizers(kind: Kind, at: &At<'_, '_>, errors: &mut Errors) {
     const STANDARD: [&str; 3] = ["kubernetes", "orphan", "foregroundDeletion"];
     for one in at.each() {
         let name = one.text();
         errors.problems(&one, name, &names::qualified(name));
-        if !name.contains('/') && !STANDARD.contains(&name) {
+        // Operators name theirs as they like: `resources-finalizer.argocd.argoproj.io`.
+        if kind.info().group.is_empty() && !name.contains('/') && !STANDARD.contains(&name) {
             errors.invalid(
                 &one,
                 "name is neither a standard finalizer name nor is it fully qualified",

@@ -280,3 +280,27 @@ async fn events_are_the_same_in_both_groups() {
         assert_eq!(list["items"].as_array().unwrap().len(), found);
     }
 }
+
+#[tokio::test]
+async fn an_operator_applies_its_status_and_names_its_finalizer() {
+    let server = server().await;
+    let mut held = widget("a", json!({"colour": "red"}));
+    held["metadata"]["finalizers"] = json!(["cleanup.http.test"]);
+    server.post(WIDGETS, held).await.is(201);
+    for status in [json!({"size": 1}), json!({"selector": "a=b"})] {
+        let config = json!({"apiVersion": "http.test/v1", "kind": "Widget", "status": status});
+        let mut request = request(
+            Method::PATCH,
+            &at("a/status?fieldManager=m"),
+            config.to_string(),
+        );
+        request.headers_mut().insert(
+            "content-type",
+            "application/apply-patch+yaml".parse().unwrap(),
+        );
+        assert_eq!(server.send(request).await.is(200)["status"], status);
+    }
+    for path in ["/", "/version/", "/apis/http.test/v1/"] {
+        server.get(path).await.is(200);
+    }
+}
