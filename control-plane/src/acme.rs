@@ -82,7 +82,7 @@ pub(crate) async fn run(store: Store, gateways: Gateways) {
                 failed.remove(&one.secret);
                 continue;
             };
-            let pause = pause(in_a_row, &why);
+            let pause = pause(in_a_row, &why, one.is_renewal);
             tell(
                 &store,
                 &one,
@@ -105,14 +105,15 @@ fn now() -> Millis {
 }
 
 /// How long to wait after a failure that follows so many others.
-fn pause(in_a_row: u32, why: &Failure) -> Duration {
+fn pause(in_a_row: u32, why: &Failure, is_renewal: bool) -> Duration {
     let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(in_a_row));
     let least = if matches!(why, Failure::Limited(_)) {
         PAUSE_LIMITED
     } else {
         PAUSE_FIRST
     };
-    pause.clamp(least, PAUSE_MAX)
+    // A certificate may be good for a day only: its renewal is tried each hour.
+    pause.clamp(least, if is_renewal { PAUSE_LIMITED } else { PAUSE_MAX })
 }
 
 fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
@@ -206,10 +207,11 @@ mod tests {
 
     #[test]
     fn pauses_grow_and_are_longer_where_the_authority_says_so() {
-        let minutes = |in_a_row, why: &Failure| pause(in_a_row, why).as_secs() / 60;
+        let minutes = |in_a_row, why: &Failure| pause(in_a_row, why, false).as_secs() / 60;
         let failed = Failure::Late;
         let found = [0, 1, 2, 7, 8, u32::MAX].map(|in_a_row| minutes(in_a_row, &failed));
         assert_eq!(found, [5, 10, 20, 640, 720, 720]);
+        assert_eq!(pause(9, &failed, true), Duration::from_secs(3600));
         let limited = Failure::Limited("too many certificates".to_owned());
         assert_eq!(
             [0, 5].map(|in_a_row| minutes(in_a_row, &limited)),

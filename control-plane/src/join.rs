@@ -57,6 +57,8 @@ struct Wish {
     /// CA that they were given, and lose them with another one.
     #[serde(default)]
     keeps_instance: bool,
+    /// The hash of the CA whose certificate the agent has on its disk. Agents of older versions do not say.
+    holds: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -108,8 +110,17 @@ async fn renew(
     let wish: Wish = read(&body)?;
     let asked = key_of(&wish.csr)?;
     let issuer = join.issuer(&wish)?;
-    let certified_by = issuer.ca().hash();
-    claim::renewed(&join.store, node, shown.as_deref(), &asked, &certified_by).await?;
+    // The answer may be lost, or find a full disk: a node has left the old CA when it comes back and says so.
+    let certified_by =
+        Some(issuer.ca().hash()).filter(|ca| wish.holds.as_ref().is_none_or(|held| held == ca));
+    claim::renewed(
+        &join.store,
+        node,
+        shown.as_deref(),
+        &asked,
+        certified_by.as_deref(),
+    )
+    .await?;
     join.sign(&issuer, &wish.csr, node)
 }
 

@@ -183,12 +183,17 @@ fn refusal(error: ClientError, node: &str) -> JoinError {
 ///
 /// # Errors
 /// [`JoinError`]; the old certificate remains good until it expires.
-pub async fn renew(client: &Client, node: &str, key: String) -> Result<Identity, JoinError> {
+pub async fn renew(
+    client: &Client,
+    node: &str,
+    key: String,
+    held: &Identity,
+) -> Result<Identity, JoinError> {
     let made = request(node, key)?;
     let post = Request::new(Method::POST, "/skiff/v1/renew")
         .json(
             "application/json",
-            &json!({"csr": made.csr, "keepsInstance": true}),
+            &json!({"csr": made.csr, "keepsInstance": true, "holds": held.signer()}),
         )
         .map_err(JoinError::Ask)?;
     let renewed: Joined = client.json(post).await.map_err(JoinError::Ask)?;

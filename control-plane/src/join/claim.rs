@@ -40,7 +40,7 @@ pub(super) async fn renewed(
     node: &str,
     shown: Option<&KeyHash>,
     asked: &KeyHash,
-    certified_by: &str,
+    certified_by: Option<&str>,
 ) -> Result<(), Status> {
     write(store, |state, _| {
         renew(node, shown, asked, certified_by, state)
@@ -115,7 +115,7 @@ fn renew(
     node: &str,
     shown: Option<&KeyHash>,
     asked: &KeyHash,
-    certified_by: &str,
+    certified_by: Option<&str>,
     state: &State,
 ) -> Result<Option<Write>, Status> {
     let found = state.get(&Key::cluster(Kind::Node, node));
@@ -123,7 +123,9 @@ fn renew(
     let known = found.node().and_then(|node| node.public_keys.first());
     let known = known.and_then(|key| KeyHash::parse(key));
     let mut draft = Draft::of(found);
-    draft.annotate(CERTIFIED_BY, Some(certified_by));
+    if certified_by.is_some() {
+        draft.annotate(CERTIFIED_BY, certified_by);
+    }
     // Whose a name is that belongs to nobody yet is written down when the new certificate is used.
     if let Some(shown) = shown.or(known.as_ref()) {
         draft.annotate(PUBLIC_KEY, Some(&credentials::renewed(shown, asked)));
@@ -201,20 +203,22 @@ mod tests {
         let [old, new] = [b"1", b"2"].map(|key| KeyHash::of(key));
         let before = state(&json!({PUBLIC_KEY: old.to_string(), CERTIFIED_BY: "ca"}));
         assert_eq!(
-            renew("n1", Some(&old), &old, "ca", &before),
+            renew("n1", Some(&old), &old, Some("ca"), &before),
             Ok(None),
             "the same key"
         );
         for shown in [Some(&old), None] {
-            let write = renew("n1", shown, &new, "ca", &before).unwrap().unwrap();
+            let write = renew("n1", shown, &new, Some("ca"), &before)
+                .unwrap()
+                .unwrap();
             let after = applied(before.clone(), write);
             assert_eq!(keys(&after, "n1"), format!("{new},{old}"));
-            let write = renew("n1", Some(&new), &new, "ca", &after)
+            let write = renew("n1", Some(&new), &new, Some("ca"), &after)
                 .unwrap()
                 .unwrap();
             assert_eq!(keys(&applied(after, write), "n1"), new.to_string());
         }
-        let gone = renew("n9", Some(&old), &old, "ca", &before).unwrap_err();
+        let gone = renew("n9", Some(&old), &old, Some("ca"), &before).unwrap_err();
         assert_eq!(gone.code, 404);
     }
 }

@@ -54,6 +54,8 @@ enum RenewError {
 impl Renewal {
     /// Runs until the agent has to end, and says why.
     pub(super) async fn run(mut self, node: &str) -> AgentError {
+        // While two CAs are trusted, the last process may have ended before it told which one it holds.
+        let mut due_in = (self.known.borrow().authorities().len() > 1).then_some(Duration::ZERO);
         loop {
             let wait = match validity(&self.known.borrow().pair) {
                 Ok(held) => held.renew_in(wall_clock()).max(PAUSE),
@@ -63,12 +65,12 @@ impl Renewal {
                 }
             };
             let refused = tokio::select! {
-                () = tokio::time::sleep(wait) => None,
+                () = tokio::time::sleep(due_in.unwrap_or(wait)) => None,
                 () = replaced(&mut self.authorities, &self.known) => None,
                 refused = refusal(&mut self.refused) => Some(refused),
             };
             let Some(refused) = refused else {
-                self.renew(node).await;
+                due_in = self.renew(node).await;
                 continue;
             };
             if let Err(error) = self.join_again(node, refused).await {
@@ -77,17 +79,23 @@ impl Renewal {
         }
     }
 
-    async fn renew(&self, node: &str) {
+    /// Renews the certificate. Returns how soon to do so again, if that cannot wait: the servers learn by the next
+    /// renewal that a certificate of another CA was kept.
+    async fn renew(&self, node: &str) -> Option<Duration> {
+        let held = Arc::clone(&self.known.borrow());
         let renewed = async {
             let key = self.home.key()?;
-            let renewed = join::renew(&self.client, node, key).await;
+            let renewed = join::renew(&self.client, node, key, &held).await;
             self.take(renewed.map_err(Box::new)?).await
         };
         match renewed.await {
-            Ok(()) => tracing::info!(node, "certificate renewed"),
+            Ok(()) => {
+                tracing::info!(node, "certificate renewed");
+                (self.known.borrow().signer() != held.signer()).then_some(Duration::ZERO)
+            }
             Err(error) => {
                 tracing::warn!(error = %Chain(&error), "certificate not renewed; will retry");
-                tokio::time::sleep(RETRY).await;
+                Some(RETRY)
             }
         }
     }
