@@ -136,8 +136,10 @@ mod tests {
             short: "rabbit-0".into(),
             domain: domain.map(Into::into),
         };
-        let added = "\n# Entries added by HostAliases.\n10.1.2.3\ta.example\tb.example\n";
-        let two = json!([{"ip": "10.1.2.3", "hostnames": ["a.example", "b.example"]}]);
+        let added =
+            "\n# Entries added by HostAliases.\n10.1.2.3\ta.example\tb.example\nfd00::1\tc\n";
+        let two = json!([{"ip": "10.1.2.3", "hostnames": ["a.example", "b.example"]},
+            {"ip": "fd00::1", "hostnames": ["c"]}]);
         let cases = [
             ("alone", json!([]), None, "10.42.0.7\trabbit-0\n".to_owned()),
             (

@@ -1,6 +1,7 @@
 //! A certificate authority that speaks ACME (RFC 8555), for one gateway: it asks there, whatever a host's name
 //! resolves to. It checks signatures and nonces as a real one does, and refuses when a test says so.
 
+mod alpn;
 mod asked;
 mod wire;
 
@@ -38,8 +39,10 @@ pub struct Authority {
 /// What it remembers.
 struct State {
     address: SocketAddr,
-    /// Where it asks without TLS.
+    /// Where it asks.
     site: SocketAddr,
+    /// The one challenge that it offers.
+    proof: &'static str,
     issuer: Issuer<'static, KeyPair>,
     fault: Option<Fault>,
     nonces: BTreeSet<String>,
@@ -73,6 +76,7 @@ impl Authority {
         let state = Arc::new(Mutex::new(State {
             address,
             site,
+            proof: "http-01",
             issuer,
             fault: None,
             nonces: BTreeSet::new(),
@@ -104,6 +108,12 @@ impl Authority {
     #[must_use]
     pub fn root(&self) -> &str {
         &self.root
+    }
+
+    /// Has it ask by TLS-ALPN-01 from now on, at the gateway's HTTPS address.
+    pub fn ask_by_alpn(&self, site: SocketAddr) {
+        let mut state = lock(&self.state);
+        (state.site, state.proof) = (site, "tls-alpn-01");
     }
 
     /// Breaks it, or mends it.
@@ -256,7 +266,7 @@ impl State {
     fn challenge(&self, number: usize, host: &str) -> Value {
         let url = self.url(&format!("challenges/{number}/{host}"));
         let token = format!("token-{number}");
-        let mut challenge = json!({"type": "http-01", "url": url, "token": token});
+        let mut challenge = json!({"type": self.proof, "url": url, "token": token});
         challenge["status"] = match self.orders[number].hosts[host] {
             None => "pending".into(),
             Some(true) => "valid".into(),
@@ -274,11 +284,13 @@ impl State {
         let token = format!("token-{number}");
         let expected = format!("{token}.{}", asked::thumbprint(key));
         let path = format!("/.well-known/acme-challenge/{token}");
-        let answer = match self.fault {
-            Some(Fault::Unreachable) => None,
-            Some(Fault::RateLimited) | None => wire::get(self.site, host, &path).ok(),
+        let is_right = match self.proof {
+            _ if self.fault == Some(Fault::Unreachable) => false,
+            "http-01" => {
+                wire::get(self.site, host, &path).is_ok_and(|answer| answer.trim_end() == expected)
+            }
+            _ => alpn::proves(self.site, host, &expected) == Some(true),
         };
-        let is_right = answer.is_some_and(|answer| answer.trim_end() == expected);
         self.orders[number]
             .hosts
             .insert(host.to_owned(), Some(is_right));

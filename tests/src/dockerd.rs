@@ -99,6 +99,15 @@ impl Dockerd {
         self.process.terminate(UP_MAX);
     }
 
+    /// From its next start on, its containers outlive it.
+    ///
+    /// # Panics
+    /// If its configuration cannot be written.
+    pub fn use_live_restore(&self) {
+        let config = self.folder.path().join("daemon.json");
+        std::fs::write(config, r#"{"live-restore": true}"#).expect("write the configuration");
+    }
+
     /// Starts it again on the same data.
     pub fn start_again(&mut self) {
         self.process = launch(&self.folder, self.namespace.as_deref());
@@ -147,7 +156,9 @@ fn bridge() -> String {
 fn launch(folder: &tempfile::TempDir, namespace: Option<&std::path::Path>) -> Process {
     let path = |name: &str| -> PathBuf { folder.path().join(name) };
     let config = path("daemon.json");
-    std::fs::write(&config, "{}").expect("write an empty configuration");
+    if !config.exists() {
+        std::fs::write(&config, "{}").expect("write an empty configuration");
+    }
     let mut command = match namespace {
         None => Command::new("dockerd"),
         Some(namespace) => {

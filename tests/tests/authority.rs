@@ -65,6 +65,26 @@ fn a_backup_from_before_another_ca_brings_the_agents_back() {
     assert_eq!(container(&cluster, &pod), before);
 }
 
+#[test]
+fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
+    let mut cluster = Cluster::with_agents(1);
+    let node = format!("{}-1", cluster.prefix);
+    let obstacle = cluster.folder().join(&node).join(".ca.crt.new");
+    fs::create_dir(&obstacle).expect("a directory where the agent wants a file");
+    cluster.skiff("cluster rotate-ca").ok();
+    wait::until("the agent has tried", FOLLOWED_MAX, || {
+        let log = cluster.agent(&node).log();
+        log.contains("certificate not renewed")
+            .then_some(())
+            .ok_or(log)
+    });
+    wait_for_stage(&cluster, "nodes with a certificate of it: 0 of 1");
+    fs::remove_dir(&obstacle).expect("clear the way");
+    cluster.agent(&node).kill();
+    cluster.add_agent(&node);
+    wait_for_stage(&cluster, "nodes with a certificate of it: 1 of 1\n");
+}
+
 /// The pod's container, and since when it runs.
 fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();

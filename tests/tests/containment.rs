@@ -2,6 +2,7 @@
 //! what their namespace allows.
 
 use serde_json::{Value, json};
+use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, PODS_MAX, summary, text};
 use skiff_tests::given::{self, BUSYBOX, FOREVER};
 use skiff_tests::kubectl::Kubectl;
@@ -160,6 +161,23 @@ fn namespaces_take_the_pods_that_they_should() {
     });
     let said = run(&format!("get deploy web -n locked {failure}")).ok();
     assert_eq!(said, "", "the failure is over");
+}
+
+#[test]
+fn a_namespace_without_labels_has_the_clusters_level() {
+    let cluster = Cluster::server_with(&["--pod-security", "baseline"]);
+    let mut pod = given::pod("loose", FOREVER);
+    pod["spec"]["hostPID"] = true.into();
+    wait::until("the level is in force", PODS_MAX, || {
+        let said = cluster
+            .api()
+            .send(&Call::post(&format!("{PODS}?dryRun=All"), &pod))
+            .text()
+            .to_string();
+        said.contains("violates PodSecurity")
+            .then_some(())
+            .ok_or(said)
+    });
 }
 
 /// What a command that succeeded was warned of.

@@ -207,22 +207,38 @@ fn pods_survive_a_stop_and_start_of_the_engine() {
         .create(DEPLOYMENTS, &given::deployment("web", 2, FOREVER));
     cluster.wait_for_pods("default", "app=web", 2);
 
-    dockerd.stop();
-    wait::until("the node says that its Engine is gone", PODS_MAX, || {
-        let node = cluster.api().get(&format!("/api/v1/nodes/{node}"));
-        match condition(&node, "Ready").as_str() {
-            "True" => Err(node["status"]["conditions"].to_string()),
-            _ => Ok(()),
-        }
-    });
-    dockerd.start_again();
-    cluster.wait_for_nodes(1);
+    let restart = |dockerd: &mut Dockerd| {
+        dockerd.stop();
+        wait::until("the node says that its Engine is gone", PODS_MAX, || {
+            let node = cluster.api().get(&format!("/api/v1/nodes/{node}"));
+            match condition(&node, "Ready").as_str() {
+                "True" => Err(node["status"]["conditions"].to_string()),
+                _ => Ok(()),
+            }
+        });
+        dockerd.start_again();
+        cluster.wait_for_nodes(1);
+    };
+    dockerd.use_live_restore();
+    restart(&mut dockerd);
     let pods = cluster.wait_for_pods("default", "app=web", 2);
     let running: usize = pods
         .iter()
         .map(|pod| cluster.containers_of(pod).len())
         .sum();
     assert_eq!(running, 2, "one container for each pod");
+
+    let starts = || -> Vec<String> {
+        let ids = cluster
+            .wait_for_pods("default", "app=web", 2)
+            .into_iter()
+            .flat_map(|pod| cluster.containers_of(&pod));
+        ids.map(|id| cluster.engine.inspect(&id, "{{.Id}} {{.State.StartedAt}}"))
+            .collect()
+    };
+    let before = starts();
+    restart(&mut dockerd);
+    assert_eq!(starts(), before, "with live-restore");
     // The containers go before their Engine does.
     cluster.agent(&node).kill();
     cluster.engine.remove(&cluster.instance());

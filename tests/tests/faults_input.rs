@@ -402,7 +402,7 @@ fn an_agent_without_a_good_token_does_not_join() {
 }
 
 #[test]
-fn an_expired_token_lets_nobody_in() {
+fn an_expired_or_revoked_token_lets_nobody_in() {
     let cluster = Cluster::server();
     let api = cluster.api();
     let token = cluster.skiff("token create --ttl 1s").ok();
@@ -420,6 +420,15 @@ fn an_expired_token_lets_nobody_in() {
         }
     });
 
+    is_refused(&cluster, &token, "the join token has expired");
+
+    let token = cluster.skiff("token create").ok();
+    let id = token.split('.').next().unwrap_or_default();
+    cluster.skiff(&format!("token revoke {id}")).ok();
+    is_refused(&cluster, &token, "revoked");
+}
+
+fn is_refused(cluster: &Cluster, token: &str, why: &str) {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let file = folder.path().join("token");
     std::fs::write(&file, token).expect("write the token");
@@ -431,7 +440,7 @@ fn an_expired_token_lets_nobody_in() {
     let mut process = Process::start("agent", &mut agent, folder.path());
     assert!(!process.ended(Duration::from_secs(30)).success());
     let log = process.log();
-    assert!(log.contains("the join token has expired"), "{log}");
+    assert!(log.contains(why), "{log}");
 }
 
 #[test]

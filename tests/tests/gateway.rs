@@ -23,6 +23,7 @@ const JUDGED_MAX: Duration = Duration::from_secs(60);
 struct Town {
     cluster: Cluster,
     gateway: String,
+    secure: String,
     admin: String,
     access_log: PathBuf,
     runtime: Runtime,
@@ -33,11 +34,11 @@ struct Town {
 impl Town {
     /// A server with a gateway, and services called after what they say.
     fn start(services: &[(&str, SocketAddr)]) -> Self {
-        let (gateway, admin) = (free_address(), free_address());
+        let (gateway, secure, admin) = (free_address(), free_address(), free_address());
         let folder = tempfile::tempdir().expect("a temporary folder");
         let access_log = folder.path().join("access.log");
         let cluster = Cluster::server_with(&[
-            &format!("--gateway={gateway}"),
+            &format!("--gateway={gateway},{secure}"),
             &format!("--gateway-admin={admin}"),
             &format!("--gateway-access-log={}", access_log.display()),
         ]);
@@ -55,6 +56,7 @@ impl Town {
         Self {
             cluster,
             gateway,
+            secure,
             admin,
             access_log,
             runtime,
@@ -295,6 +297,9 @@ fn a_certificate_comes_from_an_authority_whatever_happens_on_the_way() {
     let due = json!({"metadata": {"annotations": {"gateway.skiff.io/acme-renew-at": "2020-01-01T00:00:00Z"}}});
     let is_due = || assert_eq!(api.send(&Call::merge(SECRET, &due)).status, 200);
     authority.forget_accounts();
+    authority.ask_by_alpn(town.secure.parse().expect("an address"));
+    let by_alpn = Call::merge(&config, &json!({"data": {"challenge": "tls-alpn-01"}}));
+    assert_eq!(api.send(&by_alpn).status, 200);
     is_due();
     let first = wait::until("another certificate", UP_MAX, || {
         let now = api.get(SECRET);

@@ -97,6 +97,10 @@ pub(crate) const SUITES: &[Suite] = &[
         needs: &[Need::Skiff, Need::Docker, Need::Busybox, Need::Kubectl],
     },
     Suite {
+        name: "pods",
+        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
+    },
+    Suite {
         name: "faults_input",
         needs: &[Need::Skiff, Need::Docker],
     },

@@ -150,6 +150,28 @@ mod tests {
     }
 
     #[test]
+    fn an_ingress_that_names_another_class_loses_its_address_and_is_told() {
+        for before in [Some("skiff"), None] {
+            let mut world = World::new(1);
+            world.put(ingress("a", before, ""));
+            settle(&mut world, &[("10.0.0.1", 80)]);
+            let mut moved = world
+                .state
+                .list(Kind::Ingress, None)
+                .next()
+                .unwrap()
+                .to_value();
+            moved["spec"]["ingressClassName"] = "other".into();
+            world.put(moved);
+            settle(&mut world, &[("10.0.0.1", 80)]);
+            assert_eq!(
+                (statuses(&world).as_str(), world.said("NotServed").len()),
+                ("a=", 1)
+            );
+        }
+    }
+
+    #[test]
     fn an_ingress_that_a_class_takes_away_loses_its_address_and_is_told() {
         let mut world = World::new(1);
         world.put(ingress("a", Some("skiff"), ""));

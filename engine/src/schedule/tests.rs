@@ -47,6 +47,9 @@ fn pod(text: &str) -> Value {
             "cpu" => container["resources"]["requests"]["cpu"] = value.into(),
             "mem" => container["resources"]["requests"]["memory"] = value.into(),
             "gpu" => container["resources"]["requests"]["nvidia.com/gpu"] = value.into(),
+            "hugepages-2Mi" | "example.com/x" => {
+                container["resources"]["requests"][key] = value.into()
+            }
             "port" => {
                 let (port, ip) = value.split_once('@').unwrap_or((value, ""));
                 let port: u16 = port.parse().unwrap();
@@ -123,6 +126,13 @@ fn placed(state: &mut State) -> String {
 /// Name, nodes, pods, where they are then.
 const PLACEMENTS: &[(&str, &str, &str, &str)] = &[
     ("one node takes a pod", "n1", "a", "a→n1"),
+    ("no node has huge pages", "n1", "a hugepages-2Mi=2Mi", "a→?"),
+    (
+        "no node has that resource",
+        "n1",
+        "a example.com/x=1",
+        "a→?",
+    ),
     ("names break ties", "n2, n1", "a", "a→n1"),
     (
         "sisters spread",

@@ -201,3 +201,27 @@ async fn exchange(client: &mut Tracked, early: Bytes, tunnel: &mut Tunnel, place
         before = now;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_websocket_alone_opens_a_tunnel() {
+        let cases: [(&[&str], bool); 5] = [
+            (&["WebSocket"], true),
+            (&["h2c"], false),
+            (&["websocket, h2c"], false),
+            (&["h2c, websocket"], false),
+            (&["websocket", "h2c"], false),
+        ];
+        for (lines, expected) in cases {
+            let request = http::Request::get("/").header(header::CONNECTION, "Upgrade");
+            let request = lines.iter().fold(request, |request, line| {
+                request.header(header::UPGRADE, *line)
+            });
+            let (head, ()) = request.body(()).unwrap().into_parts();
+            assert_eq!(is_wanted(&head), expected, "{lines:?}");
+        }
+    }
+}

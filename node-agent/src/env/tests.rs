@@ -116,6 +116,11 @@ fn references_lead_to_their_objects() {
     };
     check(&[
         ("a key of a ConfigMap", map("host"), Ok("X=db")),
+        (
+            "optional binary data",
+            one(json!({"configMapKeyRef": {"name": "settings", "key": "raw", "optional": true}})),
+            Ok(""),
+        ),
         ("a key of a Secret", secret("password"), Ok("X=hunter")),
         (
             "a whole ConfigMap, with a prefix",

@@ -170,7 +170,11 @@ async fn a_deadline_does_not_wait_for_a_pull() {
 
 #[tokio::test(start_paused = true)]
 async fn a_program_that_is_not_there_is_an_end_like_any_other() {
-    for (policy, phase) in [("Never", "Failed"), ("Always", "Running")] {
+    for (policy, phase) in [
+        ("Never", "Failed"),
+        ("Always", "Running"),
+        ("OnFailure", "Running"),
+    ] {
         let rig = Rig::new(Images::All);
         let missing = Program::Unstartable("no such file".into());
         rig.sim.program("shop:1", missing);

@@ -207,3 +207,13 @@ fn what_a_pod_asks_for_in_vain_is_said() {
         )]
     );
 }
+
+#[test]
+fn nodes_have_the_labels_that_old_manifests_select_by() {
+    for (old, today, _) in skiff_api::OLD_LABELS {
+        let node = json!({"metadata": {"name": "n1", "labels": {today: "x", old: "stale"}}});
+        assert_eq!(stored(Kind::Node, node).meta().labels.get(old), Some("x"));
+        let pod = json!({"spec": {"nodeSelector": {old: "x"}}});
+        assert!(crate::kinds::warnings(Kind::Pod, &pod)[0].contains("deprecated since"));
+    }
+}

@@ -19,7 +19,9 @@ async fn labels_in_a_volume_follow_those_of_the_pod() {
     let rig = Rig::new(Images::All);
     let labelled = |value: &str| {
         let item = json!({"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}});
-        let volumes = json!([{"name": "info", "downwardAPI": {"items": [item]}}]);
+        let one = json!({"path": "k", "fieldRef": {"fieldPath": "metadata.labels['k']"}});
+        let volumes = json!([{"name": "info", "downwardAPI": {"items": [item, one]}},
+            {"name": "all", "projected": {"sources": [{"downwardAPI": {"items": [item]}}]}}]);
         let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
         pod["metadata"]["labels"] = json!({"k": value});
         with(pod, json!({"volumes": volumes}))
@@ -28,7 +30,12 @@ async fn labels_in_a_volume_follow_those_of_the_pod() {
     rig.until_status("web", "Running", |_| true).await;
     assert_eq!(rig.file("web", "volumes/info/labels"), "k=\"one\"");
     rig.apply(labelled("two"));
-    let changed = || rig.file("web", "volumes/info/labels") == "k=\"two\"";
+    let files = [
+        "volumes/info/labels",
+        "volumes/info/k",
+        "volumes/all/labels",
+    ];
+    let changed = || files.map(|file| rig.file("web", file)) == ["k=\"two\"", "two", "k=\"two\""];
     rig.until("the file has the new label", changed).await;
 }
 

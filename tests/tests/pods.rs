@@ -1,0 +1,153 @@
+//! Fields of a pod's specification, as its containers meet them on a real Engine; and the commands that change pods.
+
+use serde_json::{Value, json};
+use skiff_tests::cluster::{Cluster, PODS_MAX, summary, text};
+use skiff_tests::given::{self, BUSYBOX, FOREVER};
+use skiff_tests::wait;
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+
+#[test]
+fn containers_get_what_their_pods_ask_for() {
+    let cluster = Cluster::with_agents(1);
+    cluster.engine.busybox_image(BUSYBOX);
+    let is_hosts = |kind: &str| {
+        let own = std::fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
+        format!(
+            "[ $(busybox readlink /proc/self/ns/{kind}) = '{}' ]",
+            own.display()
+        )
+    };
+    let (pid, ipc) = (is_hosts("pid"), is_hosts("ipc"));
+    let security = "securityContext";
+    let sysctl = json!({"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"});
+    let cases: [(&str, Value, &str); 9] = [
+        ("hostPID", false.into(), &format!("[ $$ = 1 ] && ! {ipc}")),
+        ("hostPID", true.into(), &pid),
+        ("hostIPC", true.into(), &ipc),
+        (
+            "shareProcessNamespace",
+            true.into(),
+            &format!("[ $$ != 1 ] && ! {pid}"),
+        ),
+        (security, json!({"seLinuxOptions": {}}), "true"),
+        (
+            security,
+            json!({"seLinuxOptions": {"level": "s0", "type": "spc_t"}}),
+            "true",
+        ),
+        (
+            security,
+            json!({"seccompProfile": {"type": "Unconfined"}}),
+            "true",
+        ),
+        (
+            security,
+            json!({"supplementalGroups": [4711]}),
+            "busybox grep -q 'Groups.*4711' /proc/self/status",
+        ),
+        (
+            security,
+            json!({"sysctls": [sysctl]}),
+            "[ $(cat /proc/sys/net/ipv4/ip_unprivileged_port_start) = 77 ]",
+        ),
+    ];
+    for (number, (field, value, check)) in cases.iter().enumerate() {
+        let mut pod = given::pod(
+            &format!("p{number}"),
+            &format!("{check} && echo -n so >/v/word"),
+        );
+        let spec = &mut pod["spec"];
+        spec[field] = value.clone();
+        spec["restartPolicy"] = "Never".into();
+        spec["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+        spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+        spec["containers"][0]["terminationMessagePath"] = "/v/word".into();
+        cluster.api().create(PODS, &pod);
+    }
+    for (number, (field, value, _)) in cases.iter().enumerate() {
+        wait::until(&format!("{field}: {value}"), PODS_MAX, || {
+            let pod = cluster.api().get(&format!("{PODS}/p{number}"));
+            let ended = &pod["status"]["containerStatuses"][0]["state"]["terminated"];
+            (ended["message"] == "so")
+                .then_some(())
+                .ok_or_else(|| summary(&pod))
+        });
+    }
+}
+
+#[test]
+fn no_container_of_a_pod_runs_its_images_health_check() {
+    const IMAGE: &str = "skiff-test/checked:1";
+    let cluster = Cluster::with_agents(1);
+    let engine = &cluster.engine;
+    engine.busybox_image(BUSYBOX);
+    if engine.docker(&["image", "inspect", IMAGE]).code != 0 {
+        let plain = engine.docker(&["create", BUSYBOX]).ok();
+        let made = engine.docker(&[
+            "commit",
+            "--change",
+            "HEALTHCHECK CMD exit 1",
+            plain.trim(),
+            IMAGE,
+        ]);
+        engine.docker(&["rm", plain.trim()]).ok();
+        made.ok();
+    }
+    let mut pod = given::pod("checked", FOREVER);
+    pod["metadata"]["labels"] = json!({"app": "checked"});
+    pod["spec"]["initContainers"] =
+        json!([{"name": "sidecar", "image": IMAGE, "restartPolicy": "Always"}]);
+    pod["spec"]["containers"] = json!([{"name": "plain", "image": IMAGE},
+        {"name": "own", "image": IMAGE, "command": ["/bin/sleep", "600"]}]);
+    cluster.api().create(PODS, &pod);
+    let containers = cluster.containers_of(&cluster.wait_for_pods("default", "app=checked", 1)[0]);
+    assert_eq!(containers.len(), 3);
+    for id in containers {
+        assert!(!engine.inspect(&id, "{{json .State}}").contains("Health"));
+    }
+}
+
+#[test]
+fn replace_and_patch_win_against_controllers() {
+    let cluster = Cluster::server();
+    let file = |replicas| {
+        cluster.file(
+            "web.json",
+            &given::deployment("web", replicas, FOREVER).to_string(),
+        )
+    };
+    cluster.skiff(&format!("create -f {}", file(1))).ok();
+    let replicas = || {
+        cluster
+            .api()
+            .get("/apis/apps/v1/namespaces/default/deployments/web")["spec"]["replicas"]
+            .clone()
+    };
+    for round in 0..20 {
+        let line = match round % 4 {
+            0 => format!("replace -f {}", file(round)),
+            1 => format!(
+                "patch deploy/web -p {}",
+                json!({"spec": {"replicas": round}})
+            ),
+            2 => format!(
+                "patch deploy/web --type=merge -p {}",
+                json!({"spec": {"replicas": round}})
+            ),
+            _ => format!("scale deploy/web --replicas={round}"),
+        };
+        cluster.skiff(&line).ok();
+        assert_eq!(replicas(), round, "{line}");
+    }
+}
+
+#[test]
+fn the_version_names_its_commit() {
+    let version = Cluster::server().api().get("/version");
+    assert!(text(&version["gitVersion"]).contains("+skiff."));
+    if skiff_tests::skiff::root().join(".git").exists() {
+        assert_eq!(text(&version["gitCommit"]).len(), 40, "{version}");
+        assert_eq!(version["gitTreeState"], "clean");
+    }
+}
