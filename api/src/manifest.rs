@@ -4,6 +4,7 @@
 //! in one mapping, tags, numbers that JSON cannot hold. Alias bombs and endless nesting end in an
 //! error of the parser. Scalars mean what YAML 1.2 says, but where no text can be what YAML 1.1 says.
 
+mod aliases;
 mod emit;
 mod nesting;
 mod read;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+pub use aliases::check_aliases;
 pub use emit::{to_yaml, to_yaml_with};
 pub use nesting::{Costly, check_cost};
 pub use read::{parse, parse_value};

@@ -63,6 +63,7 @@ use tokio::time::Instant;
 use crate::auth::{self, What, Who, permit};
 use crate::nodes::Nodes;
 use crate::webhooks::Webhooks;
+use negotiate::BodyType;
 use pace::Pace;
 use pages::Pages;
 use path::Route;
@@ -120,6 +121,7 @@ impl Api {
         let (mut parts, body) = request.into_parts();
         let socket = Handshake::take(&mut parts)?;
         let who = Who::of(&parts, request::now())?;
+        refuse_yaml_of_nodes(&who, &parts.headers)?;
         let route = self.route(parts.uri.path(), &who).await?;
         let Route::Objects(target) = route else {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
@@ -246,6 +248,23 @@ impl Api {
 /// What `/readyz` says of a server that has no space for more.
 const DISK_FULL: &str = "the disk is full: reads are answered, larger writes are refused; make space in \
                          the data directory's file system";
+
+/// Agents send JSON. What YAML costs to read is hard to bound, so a stolen node gets none read.
+fn refuse_yaml_of_nodes(who: &Who<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
+    let is_node = who.identity.is_some_and(|who| who.node().is_some());
+    if is_node
+        && matches!(
+            negotiate::body_type(headers),
+            Ok(BodyType::Yaml | BodyType::Apply)
+        )
+    {
+        return Err(refuse(
+            Reason::Forbidden,
+            "nodes may not send YAML or use server-side apply",
+        ));
+    }
+    Ok(())
+}
 
 /// Whether an object is so large that reading, checking and writing it takes milliseconds.
 fn is_heavy(body: &Body) -> bool {

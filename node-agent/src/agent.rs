@@ -122,6 +122,10 @@ pub async fn run(
     shutdown: CancellationToken,
 ) -> Result<(), AgentError> {
     config.check()?;
+    // The Engine mounts files of pods by their absolute paths.
+    if let Ok(absolute) = std::path::absolute(&config.data_dir) {
+        config.data_dir = absolute;
+    }
     // Before anything else: a port that is taken must be noticed at once.
     let gateway = gateway::open(&config).await?;
     forward::tell_missing();

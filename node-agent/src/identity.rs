@@ -192,6 +192,14 @@ impl Home {
         if let Some(key) = self.read(PAIR)?.as_deref().and_then(key_in) {
             return Ok(key.to_owned());
         }
+        self.new_key()
+    }
+
+    /// Makes a new private key, PEM, and keeps it in the place of the old key and its certificate.
+    ///
+    /// # Errors
+    /// Making the key, or writing the file.
+    pub fn new_key(&self) -> Result<String, IdentityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(IdentityError::Make)?;
         let key = key.serialize_pem();
         self.write(PAIR, &key)?;

@@ -52,6 +52,7 @@ fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
         ))
     };
     assert_eq!(thief().send(&Call::get(&path)).status, 200);
+    let stolen = Identity::of_agent(&cluster.folder().join(&name), &cluster.address);
     let watching = std::thread::spawn({
         let thief = thief();
         move || {
@@ -102,6 +103,11 @@ fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
     assert!(log.lines().count() < 30, "{log}");
     cluster.add_agent(&name);
     cluster.wait_for_nodes(1);
+    assert_eq!(
+        Api::new(stolen).send(&Call::get(&path)).status,
+        401,
+        "for good"
+    );
 }
 
 #[test]

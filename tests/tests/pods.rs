@@ -79,7 +79,18 @@ fn containers_get_what_their_pods_ask_for() {
 #[test]
 fn no_container_of_a_pod_runs_its_images_health_check() {
     const IMAGE: &str = "skiff-test/checked:1";
-    let cluster = Cluster::with_agents(1);
+    let mut cluster = Cluster::server();
+    // An agent whose data directory is named relative to where it starts.
+    let (node, folder) = (
+        format!("{}-1", cluster.prefix),
+        format!("{}/", cluster.folder().display()),
+    );
+    let args = cluster
+        .agent_args(&node)
+        .into_iter()
+        .map(|arg| arg.replace(&folder, ""));
+    let mut agent = std::process::Command::new(skiff_tests::skiff::binary());
+    cluster.start_agent(&node, agent.args(args).current_dir(&folder));
     let engine = &cluster.engine;
     engine.busybox_image(BUSYBOX);
     if engine.docker(&["image", "inspect", IMAGE]).code != 0 {

@@ -114,7 +114,8 @@ fn yaml_value(file: &Arc<str>, part: &Part) -> Result<Value, ManifestError> {
         let message = costly.to_string().replace(&format!("line {line}: "), "");
         ManifestError::Syntax { place, message }
     })?;
-    serde_yaml::from_str::<Strict>(&part.text)
+    super::check_aliases(part.text.as_bytes())
+        .and_then(|()| serde_yaml::from_str::<Strict>(&part.text))
         .map(|Strict(value)| value)
         .map_err(|error| {
             let mut message = error.to_string();

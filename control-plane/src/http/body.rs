@@ -124,7 +124,9 @@ pub(crate) fn parse(bytes: &[u8], of: BodyType) -> Result<Value, Refused> {
         BodyType::Yaml | BodyType::Apply => {
             let wrong = |why: String| bad(format!("error converting YAML to JSON: yaml: {why}"));
             manifest::check_cost(bytes).map_err(|costly| wrong(costly.to_string()))?;
-            serde_yaml::from_slice(bytes).map_err(|err| wrong(err.to_string()))?
+            manifest::check_aliases(bytes)
+                .and_then(|()| serde_yaml::from_slice(bytes))
+                .map_err(|err| wrong(err.to_string()))?
         }
         BodyType::Json | BodyType::JsonPatch | BodyType::MergePatch | BodyType::StrategicPatch => {
             serde_json::from_slice(bytes)

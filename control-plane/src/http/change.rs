@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
-use skiff_api::{Object, Status, Subresource, json};
+use skiff_api::{Kind, Object, Status, Subresource, json};
 use skiff_engine::ownership::Writer;
 use skiff_engine::patch::{self, Dialect};
 use skiff_engine::webhook::Operation;
@@ -145,6 +145,10 @@ async fn admitted(
     wanted: impl FnOnce(Value) -> Result<Value, Refused>,
 ) -> Result<Object, Refused> {
     let (of, part) = (&call.target.of, call.target.subresource);
+    if old.kind() == Kind::Event {
+        // The errors of a patch tell what an object holds, and a node may not read the Events of others.
+        call.authorize_change(Change::Update(old, old), state)?;
+    }
     let request = call.admission(state, owner::writer(call)?);
     let applies_scale = part == Some(Subresource::Scale) && request.writer == Writer::Applier;
     let mut value = wanted(if applies_scale {

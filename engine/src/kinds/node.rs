@@ -6,15 +6,17 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 use skiff_api::OLD_LABELS;
-use skiff_api::json::{at, condition, entries, flag, items, text};
+use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
+use skiff_api::json::{annotation, at, condition, entries, flag, items, text};
 
 use super::column::{AGE, Column, NAME, or_none};
 use super::{PLAIN, Rules};
 use crate::admit::field::{At, Errors};
-use crate::admit::{entry, names};
+use crate::admit::{entry, fill, map, names};
 
 pub(super) static RULES: Rules = Rules {
     default,
+    keep,
     validate,
     validate_update,
     validate_among: network::validate,
@@ -62,6 +64,17 @@ fn default(value: &mut Value) {
         status.contains_key("allocatable"),
     ) {
         status.insert("allocatable".into(), capacity);
+    }
+}
+
+/// A manifest that replaces a Node does not free its name for another key.
+fn keep(before: &Value, node: &mut Value) {
+    for name in [PUBLIC_KEY, CERTIFIED_BY] {
+        let known = annotation(before, name);
+        if !known.is_empty() {
+            let annotations = entry(node, "metadata").entry("annotations");
+            fill(map(annotations.or_insert(Value::Null)), name, known);
+        }
     }
 }
 

@@ -83,6 +83,11 @@ fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
     if phase.exists() && !PHASES.contains(&phase.text()) {
         errors.not_supported(&phase, &PHASES);
     }
+    for address in [status.field("podIP"), status.field("hostIP")] {
+        if !address.text().is_empty() {
+            super::address::address(&address, errors);
+        }
+    }
     let statuses = status.field("containerStatuses");
     for container in statuses.each() {
         let restarts = container.field("restartCount");

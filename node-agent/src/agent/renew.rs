@@ -128,7 +128,13 @@ impl Renewal {
             }
         };
         let servers = &self.config.servers;
-        let joined = match join::join(servers, &token, node, self.home.key()?).await {
+        // The node may have been removed because its key was stolen: that key must not become good again.
+        let key = if why == Refusal::Removed {
+            self.home.new_key()?
+        } else {
+            self.home.key()?
+        };
+        let joined = match join::join(servers, &token, node, key).await {
             // The token is as old as the certificate.
             Err(JoinError::WrongCa { .. }) if why == Refusal::OtherCa => {
                 self.wait(refusal());

@@ -105,6 +105,12 @@ pub(super) fn address(
         return Ok(());
     };
     let from = origin.map(|Origin(from)| from.to_canonical());
+    // Clouds tell their machines' secrets at such an address, and gateways would pass them on.
+    if matches!(address, IpAddr::V4(v4) if v4.is_link_local()) && from != Some(address) {
+        return Err(format!(
+            "node {node:?} is not allowed to take the link-local address {address}"
+        ));
+    }
     if from.is_some_and(|from| from == address || from.is_loopback()) {
         return Ok(());
     }

@@ -261,6 +261,12 @@ fn a_node_has_the_address_of_another_only_on_the_same_machine() {
             true,
         ),
         (
+            "a cloud's metadata",
+            "169.254.169.254",
+            Some("10.0.0.1"),
+            false,
+        ),
+        (
             "a loopback address elsewhere",
             "127.0.0.1",
             Some("10.0.0.1"),

@@ -195,6 +195,32 @@ async fn who_may_not_is_told_so() {
         let answer = service.call(request(Method::GET, path, "")).await.unwrap();
         assert_eq!(answer.status().as_u16(), code, "{path}");
     }
+    let events = "/api/v1/namespaces/default/events";
+    server
+        .post(
+            events,
+            json!({"metadata": {"name": "e"}, "message": "hidden"}),
+        )
+        .await
+        .is(201);
+    let copy = json!([{"op": "copy", "from": "/message", "path": "/metadata/name"}]);
+    let guess = json!([{"op": "test", "path": "/message", "value": "other"}]);
+    for (media, patch) in [
+        ("json-patch+json", copy),
+        ("json-patch+json", guess),
+        ("apply-patch+yaml", json!([])),
+    ] {
+        let mut request = request(Method::PATCH, &format!("{events}/e"), patch.to_string());
+        request.headers_mut().insert(
+            "content-type",
+            format!("application/{media}").parse().unwrap(),
+        );
+        assert_eq!(
+            service.call(request).await.unwrap().status(),
+            403,
+            "{patch}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ async fn a_custom_resource_is_checked_completed_and_changed() {
     let strict = server
         .post(&format!("{WIDGETS}?fieldValidation=Strict"), odd.clone())
         .await;
-    strict.fails(400, "unknown field \\\"spec.odd\\\"");
+    strict.fails(400, "unknown field \"spec.odd\"");
     let made = server.post(WIDGETS, odd).await;
     assert!(
         made.warnings()[0].contains("unknown field"),

@@ -108,3 +108,24 @@ fn what_a_node_had_before_stays() {
     value["status"]["capacity"] = json!({"cpu": "2"});
     assert!(update_status(&old, value, &request(&state)).is_ok());
 }
+
+#[test]
+fn a_replaced_node_keeps_its_key() {
+    let key = json!({skiff_api::identity::PUBLIC_KEY: "abc"});
+    let old = stored(
+        Kind::Node,
+        json!({"metadata": {"name": "n1", "annotations": key}}),
+    );
+    let new = updated(&old, json!({"metadata": {"name": "n1"}})).unwrap();
+    assert_eq!(new.to_value()["metadata"]["annotations"], key);
+}
+
+#[test]
+fn addresses_in_a_pods_status_are_addresses() {
+    let (old, state) = (stored(Kind::Pod, pod()), state());
+    for field in ["podIP", "hostIP"] {
+        let mut value = old.to_value();
+        value["status"][field] = "010.42.0.2".into();
+        assert!(causes(update_status(&old, value, &request(&state))).contains(field));
+    }
+}

@@ -1,0 +1,113 @@
+//! Refuses YAML whose aliases would make far more of it than its text is. The parser counts aliases, not their size.
+
+use std::fmt;
+
+use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+
+/// Bytes that aliases may add to a document: as many as a request may have.
+const GROWTH_MAX: usize = 3 << 20;
+
+/// Walks over a document with its aliases expanded, and keeps nothing of it.
+///
+/// # Errors
+/// If it has aliases and grows too much by them, or cannot be read.
+pub fn check_aliases(text: &[u8]) -> Result<(), serde_yaml::Error> {
+    if !text.contains(&b'&') || !text.contains(&b'*') {
+        return Ok(());
+    }
+    Budget(text.len() + GROWTH_MAX).deserialize(serde_yaml::Deserializer::from_slice(text))
+}
+
+/// The bytes that are left.
+struct Budget(usize);
+
+impl Budget {
+    /// Counts a value with a text of this length, and its punctuation.
+    fn spend<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
+        let left = self.0.checked_sub(bytes + 2);
+        self.0 = left.ok_or_else(|| E::custom("document contains excessive aliasing"))?;
+        Ok(())
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for &mut Budget {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut Budget {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a plain value without a tag")
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_none<E: Error>(self) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_bool<E: Error>(self, _: bool) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_i64<E: Error>(self, _: i64) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_u64<E: Error>(self, _: u64) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
+        self.spend(0)
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<(), E> {
+        self.spend(text.len())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        while items.next_element_seed(&mut *self)?.is_some() {}
+        self.spend(0)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<(), A::Error> {
+        while entries.next_key_seed(&mut *self)?.is_some() {
+            entries.next_value_seed(&mut *self)?;
+        }
+        self.spend(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn aliases_may_repeat_little() {
+        let long = "x".repeat(100_000);
+        for anchored in [
+            long.clone(),
+            format!("[{long}]"),
+            format!("{{? {long} : 1}}"),
+        ] {
+            let check = |times| {
+                check_aliases(format!("a: &a {anchored}\nb: [{}]", "*a, ".repeat(times)).as_bytes())
+            };
+            check(10).unwrap();
+            assert!(
+                check(100)
+                    .unwrap_err()
+                    .to_string()
+                    .contains("excessive aliasing")
+            );
+        }
+    }
+}
