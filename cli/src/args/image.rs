@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::process::DOCKER_HOST;
+use super::process::docker_host;
 
 /// The verbs about images.
 #[derive(Clone, Debug, Subcommand)]
@@ -21,6 +21,6 @@ pub(crate) struct LoadArgs {
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<String>,
     /// The Docker Engine that has the image
-    #[arg(long, default_value = DOCKER_HOST, value_name = "URL", env = "SKIFF_DOCKER_HOST")]
+    #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }

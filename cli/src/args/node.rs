@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 
-use super::process::DOCKER_HOST;
+use super::process::docker_host;
 
 /// The verbs about nodes.
 #[derive(Clone, Debug, Subcommand)]
@@ -30,7 +30,7 @@ pub(crate) struct CleanArgs {
     #[arg(long, value_name = "NAME")]
     pub instance: Option<String>,
     /// The Docker Engine to look at, beside those that agents of this machine have used
-    #[arg(long, default_value = DOCKER_HOST, value_name = "URL", env = "SKIFF_DOCKER_HOST")]
+    #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }
 

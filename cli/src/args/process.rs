@@ -33,7 +33,7 @@ pub(crate) struct DevArgs {
     #[arg(long, env = "SKIFF_KEEP")]
     pub keep: bool,
     /// The Docker Engine that runs the containers
-    #[arg(long, default_value = DOCKER_HOST, value_name = "URL", env = "SKIFF_DOCKER_HOST")]
+    #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
     /// What pods may have of the machine.
     #[command(flatten)]
@@ -60,8 +60,13 @@ pub(crate) struct DevArgs {
     pub log: LogArgs,
 }
 
-/// Where Docker listens unless told otherwise.
-pub(super) const DOCKER_HOST: &str = "unix:///var/run/docker.sock";
+/// The Engine that `docker` itself would ask.
+pub(super) fn docker_host() -> String {
+    let named = std::env::var("DOCKER_HOST")
+        .ok()
+        .filter(|url| !url.is_empty());
+    named.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
+}
 
 /// How `server` and `agent` get the token with which they join.
 #[derive(Clone, Debug, Default, Args)]
@@ -156,7 +161,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "IP", env = "SKIFF_NODE_IP")]
     pub node_ip: Option<IpAddr>,
     /// The Docker Engine that runs the containers
-    #[arg(long, default_value = DOCKER_HOST, value_name = "URL", env = "SKIFF_DOCKER_HOST")]
+    #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
     /// What pods may have of the machine.
     #[command(flatten)]

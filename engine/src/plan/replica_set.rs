@@ -124,6 +124,9 @@ pub fn replica_set(state: &State, key: &Key, denial: Option<&str>, stamper: &mut
         let desired = draft.value["spec"]["replicas"].as_u64().unwrap_or(1);
         let desired = usize::try_from(desired).unwrap_or(usize::MAX);
         bury(state, &old, stamper, &mut plan);
+        if lost.is_empty() && active.len() <= desired {
+            plan.writes.extend(stand_ins::promote(&active));
+        }
         let mut shift = Shift {
             state,
             set,

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use skiff_api::{Millis, Object};
 
 use crate::plan::node_health::unsettled_until;
-use crate::state::State;
+use crate::{Draft, State, Write};
 
 /// The annotation of a stand-in: the name of the lost pod of the same set.
 pub(super) const STANDS_IN_FOR: &str = "skiff.io/stands-in-for";
 
 /// The name of the pod that this one stands in for.
 pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
+    // Few pods have the annotation, and a search costs less than parsing.
+    str::from_utf8(pod.body()).ok()?.find(STANDS_IN_FOR)?;
     let value = pod.to_value();
     let name = value["metadata"]["annotations"][STANDS_IN_FOR].as_str();
     name.map(Into::into)
@@ -56,8 +58,29 @@ pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
         .filter(|pod| !taken.contains(&pod.key().name))
         .collect();
     let chain = Chain::of(lost.iter().chain(active));
-    vacant.sort_by_cached_key(|pod| (Reverse(chain.length(pod)), pod.key().clone()));
+    // A lost pod and its lost stand-in are one replica: the stand-in is the vacancy.
+    let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
+    vacant.sort_by_cached_key(|pod| {
+        (
+            covered.contains(&pod.key().name),
+            Reverse(chain.length(pod)),
+            pod.key().clone(),
+        )
+    });
     vacant.iter().map(|pod| pod.key().name.clone()).collect()
+}
+
+/// Makes plain replicas of the stand-ins whose originals are back, for a set that has grown and needs both.
+pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
+    let is_active = |name: Arc<str>| active.iter().any(|pod| pod.key().name == name);
+    let doubles = active
+        .iter()
+        .filter(move |pod| original(pod).is_some_and(is_active));
+    doubles.filter_map(|pod| {
+        let mut draft = Draft::of(pod);
+        draft.annotate(STANDS_IN_FOR, None);
+        draft.write()
+    })
 }
 
 /// A pod that is back and its stand-in, by their places among the active ones.

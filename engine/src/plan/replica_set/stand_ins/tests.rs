@@ -273,3 +273,32 @@ fn a_set_that_is_scaled_down_waits_for_nobody() {
     town.scale(0);
     assert_eq!(town.world.active().len(), 0);
 }
+
+#[test]
+fn a_stand_in_that_became_a_replica_outlives_the_next_silence() {
+    let mut town = Town::new(3);
+    let pod = town.first[2].clone();
+    town.lose(&pod);
+    town.find(&pod, true);
+    town.scale(4);
+    town.wait(120);
+    let replica = town.others()[0].key().clone();
+    town.lose(&pod);
+    town.find(&pod, true);
+    town.wait(120);
+    let others = town.others();
+    assert_eq!(
+        others.iter().map(Object::key).collect::<Vec<_>>(),
+        [&replica]
+    );
+}
+
+#[test]
+fn a_lost_pod_and_its_lost_stand_in_are_one_vacancy() {
+    let pod = |name: &str, original: Option<&str>| {
+        let metadata = json!({"name": name, "annotations": {STANDS_IN_FOR: original}});
+        Object::new(Kind::Pod, json!({"metadata": metadata}), None).unwrap()
+    };
+    let lost = [pod("a", None), pod("b", None), pod("c", Some("a"))];
+    assert_eq!(vacancies(&lost, &[]).join(" "), "c b a");
+}
