@@ -3,6 +3,7 @@
 
 mod bench;
 mod check;
+mod clients;
 mod demo;
 mod image;
 mod schema;
@@ -34,6 +35,7 @@ usage: cargo xtask VERB
                    api brings api3 along; failover measures etcd too where Debian's is installed
   sim [ARGS…]      a thousand simulated clusters; --seeds N, --from N, or arguments of `skiff sim`
   schema [VERSION] the types of Kubernetes, api/schema.txt, from public data (1.37)
+  clients          the third-party clients that the tests drive, into target/clients
   image            the demo shop's images skiff/shop:v1 and :v2";
 
 fn main() -> ExitCode {
@@ -55,6 +57,7 @@ fn run(args: &[String]) -> Done {
     match verb {
         "bench" => bench::bench(rest),
         "check" => check::check(),
+        "clients" => clients::common().and_then(|()| clients::fabric8()),
         "demo" => demo::demo(rest),
         "fix" => check::fix(),
         "image" => image::shop(),

@@ -71,6 +71,24 @@ pub(crate) const SUITES: &[Suite] = &[
         ],
     },
     Suite {
+        name: "clients",
+        needs: &[
+            Need::Skiff,
+            Need::Docker,
+            Need::Busybox,
+            Need::Network,
+            Need::Clients,
+        ],
+    },
+    Suite {
+        name: "clients_operators",
+        needs: &[Need::Skiff, Need::Clients],
+    },
+    Suite {
+        name: "clients_java",
+        needs: &[Need::Skiff, Need::Clients, Need::Fabric8],
+    },
+    Suite {
         name: "services",
         needs: &[Need::Skiff, Need::Docker, Need::Busybox],
     },

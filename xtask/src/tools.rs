@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::image;
 use crate::shell::{self, Done, Failure, cargo, command, run};
+use crate::{clients, image};
 
 /// How long a freshly started Docker Engine may take to answer.
 const ENGINE_START_MAX: Duration = Duration::from_secs(60);
@@ -24,6 +24,10 @@ pub(crate) enum Need {
     Shop,
     /// A real `kubectl`.
     Kubectl,
+    /// Pinned versions of kubectl, Helm and the Python clients.
+    Clients,
+    /// The Java client, which is large.
+    Fabric8,
     /// A static busybox, from which test images are made.
     Busybox,
     /// The right to mount file systems, and ext4's tools.
@@ -56,6 +60,8 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Skiff => skiff(),
         Need::Shop => image::shop(),
         Need::Kubectl => installed("kubectl", "kubernetes-client"),
+        Need::Clients => clients::common(),
+        Need::Fabric8 => clients::fabric8(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),
         Need::SecondEngine => root("starting a Docker Engine"),
@@ -179,10 +185,15 @@ fn network() -> Done {
 }
 
 /// Installs `package` from Debian if `program` is not there.
-fn installed(program: &str, package: &str) -> Done {
+pub(crate) fn installed(program: &str, package: &str) -> Done {
     if on_path(program) {
         return Ok(());
     }
+    install(program, package)
+}
+
+/// Installs `package` from Debian, for the missing `program`.
+pub(crate) fn install(program: &str, package: &str) -> Done {
     if !is_root() || !on_path("apt-get") {
         return Err(Failure::Missing(format!(
             "`{program}` is not installed: on Debian, run `sudo apt-get install {package}`"

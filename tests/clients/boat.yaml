@@ -1,0 +1,4 @@
+apiVersion: example.com/v1
+kind: Boat
+metadata: {name: dory}
+spec: {crew: 2}

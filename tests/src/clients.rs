@@ -1,0 +1,127 @@
+//! Third-party clients: tables of their commands, and the page that records the results.
+//!
+//! A row of a table is `SHELL COMMAND => WORDS IT PRINTS`; the words are optional. A row that starts
+//! with `>` prepares or checks something: it is repeated until it works, and is not on the page.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::cluster::{Cluster, PODS_MAX};
+use crate::given::BUSYBOX;
+use crate::skiff::{Said, root, run};
+use crate::wait;
+
+/// Ends a client that hangs, so that the test can name the command and clean up.
+const COMMAND_MAX: &str = "150s";
+
+/// A file of the clients that `cargo xtask test` installs.
+///
+/// # Panics
+/// If the file is missing.
+#[must_use]
+pub fn installed(name: &str) -> PathBuf {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let path = root().join(target).join("clients").join(name);
+    assert!(path.exists(), "no {name}: run `cargo xtask test`");
+    path
+}
+
+/// A script, table or manifest in `tests/clients/`.
+#[must_use]
+pub fn fixture(name: impl AsRef<Path>) -> PathBuf {
+    root().join("tests/clients").join(name)
+}
+
+/// Runs a command as the admin, in a copy of `tests/clients/`, with one client first on the `PATH`.
+///
+/// # Panics
+/// If the command hangs.
+pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
+    let home = cluster.folder().join("home");
+    if !home.exists() {
+        run(Command::new("cp").arg("-r").args([&fixture(""), &home])).ok();
+    }
+    let ours = [client, "kubectl-1.37", "python"]
+        .map(|name| format!("{}/bin:", installed(name).display()));
+    let said = run(Command::new("timeout")
+        .args([COMMAND_MAX, "bash", "-o", "pipefail", "-c", line])
+        .env(
+            "PATH",
+            ours.concat() + &std::env::var("PATH").unwrap_or_default(),
+        )
+        .env("KUBECONFIG", cluster.kubeconfig())
+        .env("IMAGE", BUSYBOX)
+        .env("HOME", &home)
+        .current_dir(&home));
+    assert!(said.code != 124, "timed out: {said:?}");
+    said
+}
+
+/// Runs a table, and returns its rows for the page.
+///
+/// # Panics
+/// If a row with `>` never works.
+#[must_use]
+pub fn run_table(cluster: &Cluster, client: &str, table: &str) -> Vec<String> {
+    let table = fs::read_to_string(fixture(table)).expect("read the table");
+    let mut rows = Vec::new();
+    for row in table
+        .lines()
+        .filter(|row| !row.is_empty() && !row.starts_with('#'))
+    {
+        let (line, words) = row.split_once(" => ").unwrap_or((row, ""));
+        let attempt = |line| verdict(&shell(cluster, client, line), words);
+        if let Some(line) = line.strip_prefix("> ") {
+            wait::until(row, PODS_MAX, || attempt(line));
+        } else {
+            let result = attempt(line).err().unwrap_or_else(|| "works".to_owned());
+            println!("{line}: {result}");
+            rows.push(format!("`{}` | {result}", line.replace('|', "\\|")));
+        }
+    }
+    rows
+}
+
+fn verdict(said: &Said, words: &str) -> Result<(), String> {
+    let all = format!("{}\n{}", said.out, said.err);
+    let squeezed = all.split_whitespace().collect::<Vec<_>>().join(" ");
+    if said.code == 0 && squeezed.contains(words) {
+        return Ok(());
+    }
+    let how = if said.code == 0 { "differs" } else { "refused" };
+    Err(format!(
+        "{how}: {}",
+        all.trim().lines().last().unwrap_or_default()
+    ))
+}
+
+/// Compares a section of `docs/compatibility.md` with rows of the form `command | result`.
+/// `SNAPSHOTS=overwrite` writes the section instead.
+///
+/// # Panics
+/// If the section differs.
+pub fn assert_section(title: &str, rows: &[String]) {
+    let path = root().join("docs/compatibility.md");
+    let page = fs::read_to_string(&path).expect("read the page");
+    let mut parts = page.split("\n## ");
+    let mut renewed = parts.next().unwrap_or_default().to_owned();
+    let mut sections: BTreeMap<_, _> = parts.filter_map(|part| part.split_once('\n')).collect();
+    let rows = rows.join(" |\n| ");
+    let seen = format!("\n| command | result |\n|---|---|\n| {rows} |\n");
+    let written = sections.insert(title, &seen).unwrap_or_default();
+    if std::env::var("SNAPSHOTS").is_ok_and(|value| value == "overwrite") {
+        renewed.extend(
+            sections
+                .iter()
+                .flat_map(|(title, table)| ["\n## ", title, "\n", table]),
+        );
+        return fs::write(path, renewed).expect("write the page");
+    }
+    let new: Vec<_> = seen.lines().filter(|row| !written.contains(row)).collect();
+    assert!(
+        seen == written,
+        "{title}: {path:?} differs (SNAPSHOTS=overwrite renews it): {new:#?}"
+    );
+}
