@@ -13,7 +13,7 @@ mod settings;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use skiff_api::{Key, Millis, Uid};
+use skiff_api::{Millis, Uid};
 use skiff_engine::event::{self, Note, Severity};
 use skiff_engine::plan::{Lacking, certificate, lacking_certificates};
 use skiff_engine::{Outcome, Stamper, State, Write};
@@ -58,14 +58,21 @@ struct Failed {
 
 /// Runs until it is dropped.
 pub(crate) async fn run(store: Store, gateways: Gateways) {
-    let mut failed: BTreeMap<Key, Failed> = BTreeMap::new();
+    let mut failed: BTreeMap<_, Failed> = BTreeMap::new();
+    let order = |one: &Lacking| {
+        (
+            one.secret.clone(),
+            one.hosts.clone(),
+            one.ingress.key().clone(),
+        )
+    };
     let mut pace = interval(PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         pace.tick().await;
         let state = store.state();
         let lacking = lacking_certificates(&state, now());
-        failed.retain(|secret, _| lacking.iter().any(|one| one.secret == *secret));
+        failed.retain(|known, _| lacking.iter().any(|one| order(one) == *known));
         for one in lacking {
             let under = Circumstances {
                 ingress: one.ingress.meta().uid.clone(),
@@ -73,13 +80,13 @@ pub(crate) async fn run(store: Store, gateways: Gateways) {
                 settings: settings::revision(&state),
                 has_gateway: !gateways.known(&state, Instant::now()).is_empty(),
             };
-            let before = failed.get(&one.secret).filter(|last| last.under == under);
+            let before = failed.get(&order(&one)).filter(|last| last.under == under);
             if before.is_some_and(|last| Instant::now() < last.next) {
                 continue;
             }
             let in_a_row = before.map_or(0, |last| last.in_a_row);
             let Err(why) = obtain(&store, &gateways, &one).await else {
-                failed.remove(&one.secret);
+                failed.remove(&order(&one));
                 continue;
             };
             let pause = pause(in_a_row, &why, one.is_renewal);
@@ -95,7 +102,7 @@ pub(crate) async fn run(store: Store, gateways: Gateways) {
                 in_a_row: in_a_row.saturating_add(1),
                 next: Instant::now() + pause,
             };
-            failed.insert(one.secret, last);
+            failed.insert(order(&one), last);
         }
     }
 }

@@ -123,9 +123,7 @@ pub async fn run(
 ) -> Result<(), AgentError> {
     config.check()?;
     // The Engine mounts files of pods by their absolute paths.
-    if let Ok(absolute) = std::path::absolute(&config.data_dir) {
-        config.data_dir = absolute;
-    }
+    config.data_dir = std::path::absolute(&config.data_dir).unwrap_or(config.data_dir);
     // Before anything else: a port that is taken must be noticed at once.
     let gateway = gateway::open(&config).await?;
     forward::tell_missing();

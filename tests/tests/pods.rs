@@ -21,9 +21,14 @@ fn containers_get_what_their_pods_ask_for() {
     let (pid, ipc) = (is_hosts("pid"), is_hosts("ipc"));
     let security = "securityContext";
     let sysctl = json!({"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"});
-    let cases: [(&str, Value, &str); 9] = [
+    let cases: [(&str, Value, &str); 10] = [
         ("hostPID", false.into(), &format!("[ $$ = 1 ] && ! {ipc}")),
         ("hostPID", true.into(), &pid),
+        (
+            security,
+            json!({"runAsGroup": 33}),
+            "[ $(busybox id -g) = 33 ]",
+        ),
         ("hostIPC", true.into(), &ipc),
         (
             "shareProcessNamespace",
@@ -60,6 +65,8 @@ fn containers_get_what_their_pods_ask_for() {
         let spec = &mut pod["spec"];
         spec[field] = value.clone();
         spec["restartPolicy"] = "Never".into();
+        // Guaranteed pods have an OOM score that not every machine can give.
+        spec["containers"][0]["resources"] = json!({"limits": {"cpu": "200m", "memory": "64Mi"}});
         spec["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
         spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
         spec["containers"][0]["terminationMessagePath"] = "/v/word".into();
@@ -77,7 +84,7 @@ fn containers_get_what_their_pods_ask_for() {
 }
 
 #[test]
-fn no_container_of_a_pod_runs_its_images_health_check() {
+fn containers_have_their_images_user_but_not_its_health_check() {
     const IMAGE: &str = "skiff-test/checked:1";
     let mut cluster = Cluster::server();
     // An agent whose data directory is named relative to where it starts.
@@ -99,6 +106,8 @@ fn no_container_of_a_pod_runs_its_images_health_check() {
             "commit",
             "--change",
             "HEALTHCHECK CMD exit 1",
+            "--change",
+            "USER 1000:1000",
             plain.trim(),
             IMAGE,
         ]);
@@ -106,6 +115,7 @@ fn no_container_of_a_pod_runs_its_images_health_check() {
         made.ok();
     }
     let mut pod = given::pod("checked", FOREVER);
+    pod["spec"]["securityContext"] = json!({"runAsGroup": 33});
     pod["metadata"]["labels"] = json!({"app": "checked"});
     pod["spec"]["initContainers"] =
         json!([{"name": "sidecar", "image": IMAGE, "restartPolicy": "Always"}]);
@@ -115,6 +125,7 @@ fn no_container_of_a_pod_runs_its_images_health_check() {
     let containers = cluster.containers_of(&cluster.wait_for_pods("default", "app=checked", 1)[0]);
     assert_eq!(containers.len(), 3);
     for id in containers {
+        assert_eq!(engine.inspect(&id, "{{.Config.User}}"), "1000:33");
         assert!(!engine.inspect(&id, "{{json .State}}").contains("Health"));
     }
 }

@@ -53,18 +53,14 @@ fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<
     let text = |field: &str| build.value.get(field).and_then(Value::as_str);
     let folder = build.value.as_str().or_else(|| text("context"));
     let file = text("dockerfile").map(|file| format!(" -f {file}"));
-    let tag = image.clone();
-    let tag = tag.unwrap_or_else(|| format!("{}-{name}", context.name));
+    let tag = image.unwrap_or_else(|| format!("{}-{name}", context.name));
     let way = format!(
         "skiff builds no images: run `docker build -t {tag}{} {}`, then `skiff image load {tag}`",
         file.unwrap_or_default(),
         folder.unwrap_or("."),
     );
-    match image {
-        Some(_) => build.differs(way),
-        None => build.wrong(format!("{way}, and write `image: {tag}` beside build")),
-    }
-    image
+    build.differs(way);
+    Some(tag)
 }
 
 /// When the image is pulled. Compose pulls what is missing; Kubernetes would always pull images

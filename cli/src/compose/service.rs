@@ -185,6 +185,9 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
         pod.set("hostNetwork", true)
             .set("dnsPolicy", "ClusterFirstWithHostNet");
     }
+    // A service `db` would give all others a `DB_PORT` of `tcp://…`.
+    pod.set("enableServiceLinks", false);
+    pod.set("runtimeClassName", text(service.take("runtime")));
     pod.set("hostname", text(service.take("hostname")));
     pod.set("hostAliases", hosts(service));
     let mut dns = Build::default();

@@ -341,9 +341,8 @@ fn what_is_not_carried_over_is_told() {
         ),
         (
             "image: , build: {context: a, dockerfile: D}",
-            "! services.web.build: skiff builds no images: \
-            run `docker build -t shop-web -f D a`, then `skiff image load shop-web`, and write `image: \
-            shop-web` beside build",
+            "services.web.build: skiff builds no images: \
+            run `docker build -t shop-web -f D a`, then `skiff image load shop-web`",
         ),
         ("image: ", "! services.web: an image must be named"),
         (

@@ -8,6 +8,7 @@ use skiff_api::json::{items, text};
 
 use super::column::{AGE, Column, NAME, or_none, some_of};
 use super::port::{port, port_number};
+use super::warnings::Warnings;
 use super::{PLAIN, Rules, balancer};
 use crate::admit::field::{At, Errors};
 use crate::admit::names;
@@ -25,6 +26,7 @@ pub(super) static RULES: Rules = Rules {
     validate,
     validate_among: |_, old, ingress, errors| one_class(old, ingress, errors),
     validate_status: balancer::validate,
+    warn,
     counts_generations: true,
     columns: &[
         NAME,
@@ -41,6 +43,27 @@ pub(super) static RULES: Rules = Rules {
     ],
     ..PLAIN
 };
+
+fn warn(ingress: &At<'_, '_>, found: &mut Warnings) {
+    let (meta, spec) = (ingress.field("metadata"), ingress.field("spec"));
+    let tls = spec.field("tls");
+    let is_asked = meta
+        .field("annotations")
+        .key(skiff_api::gateway::ACME)
+        .text()
+        == "true";
+    if is_asked
+        && (tls.len() == 0
+            || tls
+                .each()
+                .any(|one| one.field("secretName").text().is_empty()))
+    {
+        found.add(
+            &tls,
+            "certificates are ordered only for entries with hosts and a secretName",
+        );
+    }
+}
 
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");

@@ -6,7 +6,7 @@
     reason = "of JSON: a field that is missing reads as null, and is made when it is written"
 )]
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use skiff_api::gateway::{ACME, elsewhere};
@@ -63,7 +63,7 @@ pub fn lacking_certificates(state: &State, now: Millis) -> Vec<Lacking> {
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
     // The first Ingress that names a Secret says what is in it, or two would order in turns.
-    let (mut named, mut found) = (BTreeSet::new(), Vec::new());
+    let (mut named, mut found) = (BTreeMap::new(), Vec::new());
     for ingress in asking {
         let value = ingress.to_value();
         if elsewhere(ingress_class::named(&value), &classes).is_some() {
@@ -72,8 +72,22 @@ pub fn lacking_certificates(state: &State, now: Millis) -> Vec<Lacking> {
         for section in value["spec"]["tls"].as_array().into_iter().flatten() {
             let name = section["secretName"].as_str().unwrap_or_default();
             let secret = Key::new(Kind::Secret, &ingress.key().namespace, name);
-            if !name.is_empty() && named.insert(secret.clone()) {
-                found.extend(lacking(state, (ingress, section), secret, now));
+            let hosts = section["hosts"].as_array().into_iter().flatten();
+            let hosts = hosts.filter_map(Value::as_str).map(str::to_ascii_lowercase);
+            let hosts: BTreeSet<String> = hosts.collect();
+            match named.get(&secret) {
+                None if !name.is_empty() => {
+                    named.insert(secret.clone(), hosts.clone());
+                    found.extend(lacking(state, (ingress, hosts), secret, now));
+                }
+                Some(first) if !hosts.is_subset(first) => found.push(Lacking {
+                    ingress: ingress.clone(),
+                    secret,
+                    hosts,
+                    refused: Some(format!("it is for {}; name another Secret", words(first))),
+                    is_renewal: false,
+                }),
+                Some(_) | None => {}
             }
         }
     }
@@ -87,13 +101,10 @@ fn asks(ingress: &Object) -> bool {
 
 fn lacking(
     state: &State,
-    (ingress, section): (&Object, &Value),
+    (ingress, hosts): (&Object, BTreeSet<String>),
     secret: Key,
     now: Millis,
 ) -> Option<Lacking> {
-    let hosts = section["hosts"].as_array().into_iter().flatten();
-    let hosts = hosts.filter_map(Value::as_str).map(str::to_ascii_lowercase);
-    let hosts: BTreeSet<String> = hosts.collect();
     let known = state.get(&secret).map(Object::to_value);
     let annotations = known
         .as_ref()
@@ -237,6 +248,7 @@ mod tests {
             "web=c.example",
             "other hosts, another certificate"
         );
+        assert!(said(&world)[1].ends_with("it is for c.example; name another Secret"));
     }
 
     #[test]
@@ -272,6 +284,8 @@ mod tests {
             "spec": {"rules": [{"host": "taken.example"}]}}),
         );
         for (tls, expected) in cases {
+            let warned = crate::kinds::warnings(Kind::Ingress, &ingress("a", tls.clone()));
+            assert_eq!(warned.is_empty(), !expected.is_empty(), "never silence");
             world.put(ingress("a", tls));
             let said = said(&world).join("\n");
             assert_eq!(said.is_empty(), expected.is_empty(), "{said}");

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use skiff_api::gateway::elsewhere;
+use skiff_api::gateway::{Elsewhere, elsewhere};
 use skiff_api::{Kind, Object};
 
 use crate::command::Write;
@@ -22,7 +22,7 @@ use crate::state::State;
 pub type Reached = BTreeMap<String, BTreeSet<u16>>;
 
 /// The writes that are lacking so that each of Skiff's Ingresses names these addresses, and no other
-/// Ingress does. An Ingress that loses its addresses to a class gets an Event that says so.
+/// Ingress does. An Ingress that loses its addresses to a class, or has no class that exists, gets an Event that says so.
 #[must_use]
 pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper) -> Vec<Write> {
     let here: Vec<Value> = reached.iter().map(entry).collect();
@@ -31,11 +31,18 @@ pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper)
     let mut writes = Vec::new();
     for ingress in state.list(Kind::Ingress, None) {
         let mut draft = Draft::of(ingress);
-        let why =
-            elsewhere(ingress_class::named(&draft.value), &classes).map(|why| why.to_string());
+        let why = elsewhere(ingress_class::named(&draft.value), &classes);
+        let is_nobodys = matches!(why, Some(Elsewhere::Unknown(_) | Elsewhere::NoDefault));
+        let why = why.map(|why| format!("Skiff's gateways do not serve this Ingress: {why}"));
+        let note = why.as_deref().map(|why| not_served(ingress, why));
         let known = draft.value["status"]["loadBalancer"]["ingress"].as_array();
         let known = known.map_or(&[][..], Vec::as_slice);
         let wanted = if why.is_none() { &here[..] } else { &[] };
+        if let Some(note) = note.filter(|_| is_nobodys && known.is_empty())
+            && event::last_recorded(state, &note).is_none()
+        {
+            writes.push(event::record(state, &note, stamper));
+        }
         if known == wanted || (why.is_some() && !known.iter().all(is_skiffs)) {
             continue;
         }
@@ -44,23 +51,20 @@ pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper)
         } else {
             json!({ "ingress": wanted })
         };
-        if let Some(why) = why {
-            writes.push(farewell(state, ingress, &why, stamper));
-        }
+        writes.extend(note.map(|note| event::record(state, &note, stamper)));
         writes.extend(draft.write());
     }
     writes
 }
 
-fn farewell(state: &State, ingress: &Object, why: &str, stamper: &mut Stamper) -> Write {
-    let note = Note {
-        about: ingress,
+fn not_served<'a>(about: &'a Object, message: &'a str) -> Note<'a> {
+    Note {
+        about,
         severity: Severity::Warning,
         reason: "NotServed",
-        message: &format!("Skiff's gateways have stopped serving this Ingress: {why}"),
+        message,
         source: "ingress-controller",
-    };
-    event::record(state, &note, stamper)
+    }
 }
 
 fn entry((address, ports): (&String, &BTreeSet<u16>)) -> Value {
@@ -151,7 +155,7 @@ mod tests {
 
     #[test]
     fn an_ingress_that_names_another_class_loses_its_address_and_is_told() {
-        for before in [Some("skiff"), None] {
+        for before in [Some("skiff"), None, Some("other")] {
             let mut world = World::new(1);
             world.put(ingress("a", before, ""));
             settle(&mut world, &[("10.0.0.1", 80)]);

@@ -1,6 +1,8 @@
 //! Gives each namespace its default service account, and empties those that are being deleted:
 //! a namespace goes when nothing is left in it.
 
+use std::time::Duration;
+
 use skiff_api::{Key, Kind, Object, Scope};
 
 use super::deletion::{self, Haste};
@@ -18,6 +20,10 @@ const CONTENT: &str = "kubernetes";
 
 /// Objects deleted by one command; the next pass does the rest.
 const BURST: usize = 500;
+
+/// A namespace is emptied so long after its deletion, which is stamped in whole seconds. `kubectl delete -f` names the
+/// namespace first, and fails for each object that is gone already. Kubernetes waits five seconds.
+const DELAY: Duration = Duration::from_secs(3);
 
 pub(super) const CONTROLLER: Controller = Controller {
     name: "namespace",
@@ -70,6 +76,13 @@ fn give_account(state: &State, namespace: &str, stamper: &mut Stamper, plan: &mu
 }
 
 fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, plan: &mut Plan) {
+    let begins = namespace
+        .meta()
+        .deletion
+        .map(|asked| asked.due.after(DELAY));
+    if let Some(begins) = begins.filter(|begins| stamper.at() < *begins) {
+        return plan.look_again(begins);
+    }
     let kinds = state.kinds();
     let kinds = kinds.filter(|kind| kind.info().scope == Scope::Namespaced);
     let mut content = kinds

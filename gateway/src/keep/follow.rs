@@ -160,9 +160,9 @@ async fn get(client: &Client, (namespace, name): &super::Name) -> Option<Read<Va
     match client.get_opt::<Value>(&key).await {
         Ok(Some(secret)) => Some(Ok(secret)),
         Ok(None) => Some(Err("there is no such Secret".into())),
-        Err(error) if error.is(skiff_api::Reason::Forbidden) => {
-            Some(Err("this gateway may not read it".into()))
-        }
+        Err(error) if error.is(skiff_api::Reason::Forbidden) => Some(Err(
+            "there is no such Secret, or this gateway may not read it".into(),
+        )),
         Err(error) => {
             tracing::debug!(%namespace, %name, %error, "cannot read a Secret; will retry");
             None

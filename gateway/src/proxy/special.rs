@@ -33,8 +33,12 @@ pub(super) async fn serve(
         && let Some(changed) = rewrite.of(head.uri.path(), head.uri.query())
     {
         head.uri = changed.parse::<Uri>().map_err(|_| Refusal::Path)?;
-        // Groups that were harmless apart may be `..` together.
+        // Groups that were harmless apart may be `..` together, and lead out of the target.
+        let made = head.uri.clone();
         clean_path(&mut head.uri)?;
+        if head.uri != made {
+            return Err(Refusal::Path);
+        }
     }
     let passing = forward(connection, routed, head, body, account).await?;
     if let Some(session) = extras.and_then(|extras| extras.session.as_ref()) {

@@ -85,9 +85,18 @@ fn in_order<'a>(
         .collect();
     ours.sort_by(|(a, a_name), (b, b_name)| {
         let age = |ingress: &Ingress| ingress.metadata.creation_timestamp.as_ref().map(|at| at.0);
-        age(a).cmp(&age(b)).then_with(|| a_name.cmp(b_name))
+        (is_canary(a), age(a))
+            .cmp(&(is_canary(b), age(b)))
+            .then_with(|| a_name.cmp(b_name))
     });
     ours
+}
+
+/// A canary of ingress-nginx is meant for a share of another Ingress's requests. It never takes that one's routes.
+fn is_canary(ingress: &Ingress) -> bool {
+    let all = ingress.metadata.annotations.as_ref();
+    all.and_then(|all| all.get("nginx.ingress.kubernetes.io/canary"))
+        .is_some_and(|value| value == "true")
 }
 
 impl IngressRef {

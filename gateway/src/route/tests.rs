@@ -379,3 +379,14 @@ fn a_canary_that_judges_itself_has_the_weight_that_is_its_own() {
         assert_eq!(found, (weight, is_auto), "{name}");
     }
 }
+
+#[test]
+fn an_older_canary_takes_no_route() {
+    let spec = |service| json!({"rules": [rule("", "/", "Prefix", service)]});
+    let canary = json!({"nginx.ingress.kubernetes.io/canary": "true"});
+    let ingresses = [
+        ingress("a", "2026-01-01T00:00:00Z", spec("next"), canary),
+        ingress("b", "2026-01-02T00:00:00Z", spec("main"), json!({})),
+    ];
+    assert_eq!(served(&build(&ingresses, &[]).0, "h", "/"), "main");
+}

@@ -58,7 +58,7 @@ async fn paths_become_others_and_some_requests_are_sent_elsewhere() {
         ("h", "/api/users?a=b", 200, "/users?a=b", ""),
         ("h", "/API", 200, "/", ""),
         ("h", "/other", 404, "No Ingress", ""),
-        ("dots", "/a./secret", 200, "/secret", ""),
+        ("dots", "/a./secret", 400, "`..`", ""),
         ("dots", "/ab", 200, "/.b", ""),
         ("root", "/", 302, "somewhere else", "/start"),
         ("root", "/start", 200, "/start", ""),

@@ -65,7 +65,14 @@ impl Thresholds {
         let low = self.high.saturating_sub(percent.unwrap_or_default() + 1);
         // A few very large ones are no reason to remove everything.
         let low = low.clamp(self.low / 2, self.low);
-        Self { low, ..self }
+        // Images that somebody would miss make room as well, if the next one would lead beyond the upper threshold.
+        let high = match self.high {
+            100 => 100,
+            high => high
+                .saturating_sub(percent.unwrap_or_default())
+                .max(low + 1),
+        };
+        Self { high, low, ..self }
     }
 
     /// Whether images have to go.
@@ -289,6 +296,7 @@ mod tests {
             };
             let limits = Thresholds::default().for_one_more(&disk, &[image]);
             assert_eq!(limits.low, expected, "{size_bytes} %");
+            assert_eq!(limits.high, if size_bytes == 0 { 85 } else { expected + 1 });
         }
         let empty = Thresholds::default().for_one_more(&Disk::default(), &[]);
         assert_eq!(empty, Thresholds::default());

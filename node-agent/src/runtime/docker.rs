@@ -251,6 +251,16 @@ impl Runtime for DockerRuntime {
             {
                 host.ipc_mode = None;
             }
+            if let Some(host) = &mut body.host_config {
+                host.oom_score_adj
+                    .take_if(|score| *score < 0 && !create::can_lower_oom_scores());
+            }
+            // The Engine would run a container with only a group as root.
+            if let Some(user) = body.user.as_mut().filter(|user| user.starts_with(':'))
+                && let Some(image) = self.image(&spec.image).await?
+            {
+                user.insert_str(0, image.user.split(':').next().unwrap_or_default());
+            }
             let subject = Subject::New {
                 name: &name,
                 image: &spec.image,

@@ -216,6 +216,7 @@ fn a_node_confirms_the_end_of_its_pods_and_decides_about_none() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table")]
 fn a_node_has_the_address_of_another_only_on_the_same_machine() {
     let at = |name: &str, address: &str| {
         let addresses = json!([{"type": "InternalIP", "address": address}]);

@@ -192,6 +192,8 @@ fn a_namespace_goes_with_all_that_is_in_it() {
         d["spec"]["finalizers"] = json!(["kubernetes"])
     });
     ask(&mut world, &namespace, Propagation::Background);
+    world.now = world.settle().unwrap();
+    assert_eq!(world.list(Kind::Deployment).len(), 1, "not at once");
     world.settle();
     let kinds: Vec<Kind> = world.state.objects().map(Object::kind).collect();
     assert_eq!(

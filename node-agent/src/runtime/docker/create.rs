@@ -109,7 +109,7 @@ pub(super) fn container(
                 .collect(),
         ),
         working_dir: spec.working_dir.clone(),
-        user: user(&spec.security)?,
+        user: user(&spec.security),
         tty: Some(spec.tty),
         open_stdin: Some(spec.stdin != Stdin::Closed),
         stdin_once: Some(spec.stdin == Stdin::Once),
@@ -213,15 +213,23 @@ fn users(of_host: bool) -> Option<String> {
     of_host.then(|| "host".to_owned())
 }
 
-fn user(security: &Security) -> Result<Option<String>, RuntimeError> {
-    match (security.run_as_user, security.run_as_group) {
-        (None, None) => Ok(None),
-        (Some(user), None) => Ok(Some(user.to_string())),
-        (Some(user), Some(group)) => Ok(Some(format!("{user}:{group}"))),
-        (None, Some(_)) => Err(refused(
-            "a group to run as needs a user to run as".to_owned(),
-        )),
+/// `USER`, `USER:GROUP`, or `:GROUP` for the image's user in another group.
+fn user(security: &Security) -> Option<String> {
+    let user = security.run_as_user.map(|user| user.to_string());
+    match security.run_as_group {
+        Some(group) => Some(format!("{}:{group}", user.unwrap_or_default())),
+        None => user,
     }
+}
+
+/// Whether processes of this machine can be given a negative OOM score. That takes `CAP_SYS_RESOURCE`, which some
+/// virtual machines withhold; the Engine then fails to start the container.
+pub(super) fn can_lower_oom_scores() -> bool {
+    const CAP_SYS_RESOURCE: u64 = 1 << 24;
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let bounding = status.lines().find_map(|line| line.strip_prefix("CapBnd:"));
+    let bounding = bounding.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
+    bounding.is_none_or(|set| set & CAP_SYS_RESOURCE != 0)
 }
 
 fn refused(message: String) -> RuntimeError {

@@ -237,17 +237,6 @@ fn every_wish_reaches_the_engine() {
 }
 
 #[test]
-fn a_group_without_a_user_is_refused() {
-    let mut spec = web();
-    spec.security.run_as_group = Some(5);
-    let refusal = container(&owner(), &spec).unwrap_err();
-    assert_eq!(
-        refusal.to_string(),
-        "a group to run as needs a user to run as"
-    );
-}
-
-#[test]
 fn a_sandbox_on_the_pod_network_has_name_ports_and_resolver() {
     let mut spec = SandboxSpec::new(pod());
     spec.ports = vec![
