@@ -122,6 +122,13 @@ impl Api {
         let socket = Handshake::take(&mut parts)?;
         let who = Who::of(&parts, request::now())?;
         refuse_yaml_of_nodes(&who, &parts.headers)?;
+        let reads = matches!(parts.method, Method::GET | Method::HEAD);
+        if !reads {
+            self.store
+                .caught_up()
+                .await
+                .map_err(|err| store::unreadable(&err))?;
+        }
         let route = self.route(parts.uri.path(), &who).await?;
         let Route::Objects(target) = route else {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
@@ -147,7 +154,7 @@ impl Api {
         } else {
             dispatch(&call, body).await
         };
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
+
         if !reads && answered.as_ref().is_err_and(|refused| refused.code < 500) {
             call.api.led_since(term).await?;
         }

@@ -2,6 +2,7 @@
 //! the walk) and from which it reads it.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -267,13 +268,31 @@ impl Store {
         let (request, index) = oneshot::channel();
         self.inner.inbox.read(request);
         let index = index.await.map_err(|_| ReadError::NoLeader)?;
+        self.applied(index).await?;
+        Ok(shared.state())
+    }
+
+    /// Waits until this member has applied what it has told others to be committed. A follower may apply an entry before
+    /// its leader does, and a client that saw it there must find it here.
+    ///
+    /// # Errors
+    /// [`ReadError`] if that takes too long, or the store has stopped.
+    pub async fn caught_up(&self) -> Result<(), ReadError> {
+        self.applied(self.inner.shared.committed.load(Ordering::SeqCst))
+            .await
+    }
+
+    async fn applied(&self, index: u64) -> Result<(), ReadError> {
+        let shared = &self.inner.shared;
+        if shared.applied() >= index {
+            return Ok(());
+        }
         let mut applied = shared.watch_applied();
         let reached = applied.wait_for(|applied| *applied >= index);
-        let reached = tokio::time::timeout(APPLIED_MAX, reached).await;
-        reached
-            .map_err(|_| ReadError::Behind)?
-            .map_err(|_| ReadError::Stopped)?;
-        Ok(shared.state())
+        let reached = tokio::time::timeout(APPLIED_MAX, reached)
+            .await
+            .map_err(|_| ReadError::Behind)?;
+        reached.map(drop).map_err(|_| ReadError::Stopped)
     }
 
     /// Whether this member has known no leader for some seconds: its state grows old, and whoever

@@ -195,7 +195,7 @@ fn too_large(current: Revision, asked: Revision) -> Refused {
     status
 }
 
-fn unreadable(err: &ReadError) -> Refused {
+pub(super) fn unreadable(err: &ReadError) -> Refused {
     let reason = match err {
         ReadError::Overloaded => Reason::TooManyRequests,
         ReadError::NoLeader | ReadError::Behind | ReadError::Stopped => Reason::ServiceUnavailable,

@@ -5,6 +5,7 @@ mod disk_watch;
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -320,6 +321,10 @@ impl Running {
     fn dispatch(&mut self, turn: Turn) {
         let driver = &self.driver;
         if !turn.messages.is_empty() {
+            driver
+                .shared
+                .committed
+                .store(driver.node.committed(), Ordering::SeqCst);
             driver.outbound.send(turn.messages);
         }
         self.reads.answer(turn.reads);

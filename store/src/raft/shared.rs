@@ -1,6 +1,7 @@
 //! What everybody may look at while the threads work: the latest state, who leads, how far.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub(crate) struct Shared {
     leading: watch::Sender<bool>,
     cut_off: watch::Sender<bool>,
     applied: watch::Sender<u64>,
+    /// The last index that other members may have been told is committed.
+    pub(crate) committed: AtomicU64,
     pub(crate) admission: Admission,
 }
 
@@ -52,6 +55,7 @@ impl Shared {
             leading: watch::Sender::new(false),
             cut_off: watch::Sender::new(false),
             applied: watch::Sender::new(applied),
+            committed: AtomicU64::new(applied),
             admission: Admission::default(),
         }
     }

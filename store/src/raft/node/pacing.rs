@@ -28,6 +28,11 @@ impl Node {
         raft.prs().is_singleton() || open.count() < GROUPS_UNDER_WAY
     }
 
+    /// The last index that is committed.
+    pub(in super::super) fn committed(&self) -> u64 {
+        self.raw.raft.raft_log.committed
+    }
+
     /// Commands were appended together.
     pub(super) fn note_group(&mut self) {
         let log = &self.raw.raft.raft_log;
