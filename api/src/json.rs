@@ -137,3 +137,27 @@ pub fn map_at<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<Stri
     }
     entry.as_object_mut()
 }
+
+/// Whether lists and maps in a JSON text nest deeper than so many levels.
+#[must_use]
+pub fn is_deeper(json: &[u8], levels: usize) -> bool {
+    let opens = |byte: &u8| matches!(byte, b'{' | b'[');
+    // Counting is many times faster than following, and is enough for most texts.
+    let count =
+        |bytes: &[u8]| usize::from(bytes.iter().map(|byte| u8::from(opens(byte))).sum::<u8>());
+    if json.chunks(128).map(count).sum::<usize>() <= levels {
+        return false;
+    }
+    let (mut depth, mut in_text, mut escaped) = (0_usize, false, false);
+    json.iter().any(|byte| {
+        match byte {
+            _ if escaped => escaped = false,
+            b'\\' => escaped = true,
+            b'"' => in_text = !in_text,
+            _ if in_text => {}
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => depth += usize::from(opens(byte)),
+        }
+        depth > levels
+    })
+}

@@ -1,4 +1,4 @@
-//! The part of kubectl's JSONPath that people use: fields, `[0]`, `[*]`, `.*`, `['a.b']`,
+//! The part of kubectl's JSONPath that people use: fields, `[0]`, `[-1:]`, `[*]`, `.*`, `['a.b']`,
 //! `[?(@.type=="Ready")]`, `{range …}{end}` and texts. The rest is refused by name.
 
 mod parse;
@@ -34,6 +34,8 @@ pub struct Path(Vec<Step>);
 enum Step {
     Field(String),
     Index(i64),
+    /// From an index up to another; negative ones count from the end.
+    Slice(isize, isize),
     All,
     Where {
         path: Path,
@@ -115,6 +117,13 @@ impl Step {
                         .and_then(|back| items.len().checked_sub(back)),
                 };
                 at.and_then(|at| items.get(at)).into_iter().collect()
+            }
+            Self::Slice(from, to) => {
+                let items = value.as_array().map_or(&[][..], Vec::as_slice);
+                let place = |index: isize| {
+                    usize::try_from(index).unwrap_or(items.len().saturating_add_signed(index))
+                };
+                items.iter().take(place(*to)).skip(place(*from)).collect()
             }
             Self::All => children(value),
             Self::Where {
@@ -200,6 +209,7 @@ mod tests {
             ("{$.metadata.name}", "web"),
             ("name: {.metadata.name}!", "name: web!"),
             ("{.items[*].n}", "1 2"),
+            ("{.items[-1:].n} {.items[:1].n} {.items[].n}", "2 1 1"),
             ("{.items[0].n} {.items[-1].n}", "1 2"),
             ("{.items[7].n}{.no.such}", ""),
             ("{.items[0]}", r#"{"n":1,"t":["p","q"]}"#),
@@ -223,10 +233,6 @@ mod tests {
             (
                 "{..name}",
                 "jsonpath \"{..name}\": recursive descent (..) is not supported",
-            ),
-            (
-                "{.items[0:2]}",
-                "jsonpath \"{.items[0:2]}\": [0:2] is not supported",
             ),
             (
                 "{.items[0,1]}",

@@ -82,7 +82,7 @@ pub(crate) fn defined_by(definition: &Value) {
         // It is known from now on, or the server says what is wrong.
         let _known = Kind::custom(&CustomKind {
             version: text(version, "/name"),
-            singular: &defined.names.singular,
+            singular: &defined.names.kind.to_ascii_lowercase(),
             ..CustomKind::new(
                 text(definition, "/spec/group"),
                 &defined.names.plural,

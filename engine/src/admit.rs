@@ -41,6 +41,9 @@ const OBJECT_MAX: usize = 4 << 20;
 /// The same for a request that brings a status: the largest pod can still say how it is.
 const WITH_STATUS_MAX: usize = OBJECT_MAX + (512 << 10);
 
+/// Levels of a stored object. The parser reads 127, and lists, watches and reviews add some around the object.
+const DEPTH_MAX: usize = 120;
+
 /// Time and chance for one new object.
 #[derive(Clone, Debug)]
 pub struct Stamp {
@@ -277,7 +280,13 @@ fn finish(kind: Kind, value: Value) -> Result<Object, Status> {
 /// Makes the object of a value and its `managedFields`.
 fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Object, Status> {
     let made = Object::new(kind, value, owners.as_deref());
-    made.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))
+    let object = made.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))?;
+    if skiff_api::json::is_deeper(object.body(), DEPTH_MAX) {
+        let why =
+            format!("the object and its managedFields would nest deeper than {DEPTH_MAX} levels");
+        return Err(Status::failure(Reason::RequestEntityTooLarge, why));
+    }
+    Ok(object)
 }
 
 /// Makes the object, and refuses one that has grown beyond so many bytes.

@@ -23,6 +23,7 @@ impl Structure {
             unknown.extend(found.into_iter().map(|path| format!("metadata.{path}")));
         }
         prune(&self.schema, object, Place::Root, true, &mut unknown);
+        whole_numbers(object);
         Ok(unknown)
     }
 
@@ -34,7 +35,7 @@ impl Structure {
 
     /// Fills in the schema's defaults, and drops fields that are null and may not be.
     pub fn complete(&self, object: &mut Value) {
-        complete(&self.schema, object, true);
+        complete(&self.schema, object, true, &mut 0);
     }
 }
 
@@ -74,7 +75,7 @@ fn prune(
             };
             let is_whole = is_set(schema, "x-kubernetes-embedded-resource");
             prune(schema, value, place, is_whole, unknown);
-            true
+            !must_go(schema, value)
         }),
         Value::Array(items) => {
             let Some(schema) = schema.get("items") else {
@@ -89,14 +90,14 @@ fn prune(
     }
 }
 
-fn complete(schema: &Value, value: &mut Value, is_whole: bool) {
+fn complete(schema: &Value, value: &mut Value, is_whole: bool, added: &mut usize) {
     match value {
         Value::Object(fields) => {
             let none = Map::new();
             let known = schema.get("properties").and_then(Value::as_object);
             for (name, schema) in known.unwrap_or(&none) {
                 let is_open = fields.get(name).is_none_or(|value| must_go(schema, value));
-                if let (true, Some(default)) = (is_open, schema.get("default")) {
+                if is_open && let Some(default) = default(schema, name, added) {
                     fields.insert(name.clone(), default.clone());
                 }
             }
@@ -110,6 +111,7 @@ fn complete(schema: &Value, value: &mut Value, is_whole: bool) {
                     schema,
                     value,
                     is_set(schema, "x-kubernetes-embedded-resource"),
+                    added,
                 );
                 !must_go(schema, value)
             });
@@ -119,14 +121,43 @@ fn complete(schema: &Value, value: &mut Value, is_whole: bool) {
                 return;
             };
             for item in items {
-                if let (true, Some(default)) = (must_go(schema, item), schema.get("default")) {
+                if must_go(schema, item)
+                    && let Some(default) = default(schema, "", added)
+                {
                     *item = default.clone();
                 }
                 complete(
                     schema,
                     item,
                     is_set(schema, "x-kubernetes-embedded-resource"),
+                    added,
                 );
+            }
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
+
+/// The default of a field, counted among the bytes that defaults have `added`.
+fn default<'s>(schema: &'s Value, name: &str, added: &mut usize) -> Option<&'s Value> {
+    /// Defaults of defaults multiply. An object with so many bytes is refused for its size, so the rest is left out.
+    const ADDED_MAX: usize = 5 << 20;
+    let default = schema.get("default").filter(|_| *added < ADDED_MAX)?;
+    *added += name.len() + default.to_string().len();
+    Some(default)
+}
+
+/// Writes `1.0` as `1`, as Kubernetes does: clients in Go read no integer from the former.
+fn whole_numbers(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(whole_numbers),
+        Value::Array(items) => items.iter_mut().for_each(whole_numbers),
+        Value::Number(number) if number.is_f64() => {
+            if let Some(whole) = number
+                .as_f64()
+                .and_then(|float| float.to_string().parse::<i64>().ok())
+            {
+                *number = whole.into();
             }
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::schema::{Schema, Type, of_openapi};
 
-/// The size of a compiled pattern, in bytes, at most: much more than any that people write.
-const PATTERN_BYTES_MAX: usize = 4 << 20;
+/// The size of a compiled pattern, in bytes, at most: `[\p{L}\p{N}]{0,256}` must fit.
+const PATTERN_BYTES_MAX: usize = 32 << 20;
 
 /// What objects of a version of a custom kind are made of.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ mod tests {
             (r"^[^][]+$", "a", "["),
             (r"^[a&&b]$", "&", "c"),
             (r"^{{\s*\<x\>}}$", "{{ <x>}}", "x"),
-            (r"^[\p{L}[:digit:]]+$", "ä1", "-"),
+            (r"^[\p{L}[:digit:]]{1,256}$", "ä1", "-"),
         ];
         for (text, good, bad) in cases {
             let read = pattern(text).unwrap();

@@ -188,6 +188,20 @@ fn bracketed(inner: &str) -> Result<Step, String> {
     if let Ok(index) = inner.parse() {
         return Ok(Step::Index(index));
     }
+    let bound = |text: &str, absent| {
+        if text.is_empty() {
+            Ok(absent)
+        } else {
+            text.parse()
+        }
+    };
+    if let Some((from, to)) = inner
+        .split_once(':')
+        .or(inner.is_empty().then_some(("0", "1")))
+        && let (Ok(from), Ok(to)) = (bound(from, 0), bound(to, isize::MAX))
+    {
+        return Ok(Step::Slice(from, to));
+    }
     if let Some(condition) = inner
         .strip_prefix("?(")
         .and_then(|rest| rest.strip_suffix(')'))

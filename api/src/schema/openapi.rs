@@ -80,6 +80,10 @@ impl Types {
                     let value = self.id(each);
                     Node::Map { value, is_atomic }
                 }
+                _ if is_atomic => Node::Map {
+                    value: self.id(&Value::Null),
+                    is_atomic,
+                },
                 _ => Node::Any,
             };
         }

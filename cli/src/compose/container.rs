@@ -36,6 +36,10 @@ pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) 
     container.set("workingDir", folder);
     container.set("readinessProbe", probe(service.take_fields("healthcheck")));
     container.set("securityContext", security(service));
+    if let Some(signal) = service.take("stop_signal").and_then(|item| item.text()) {
+        let signal = format!("SIG{}", signal.trim_start_matches("SIG"));
+        container.put_in("lifecycle", "stopSignal", signal);
+    }
     container.switch("stdin", service.take_switch("stdin_open"));
     container.switch("tty", service.take_switch("tty"));
     container

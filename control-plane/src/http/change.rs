@@ -123,7 +123,10 @@ pub(super) async fn change(
         } else if dry_run {
             Some(new.with_revision(old.revision()))
         } else if admit::is_gone(&new) {
-            call.api.write(Write::remove(old)).await?.map(|_| new)
+            call.api
+                .write(Write::remove(old))
+                .await?
+                .map(|gone| new.with_revision(gone.revision()))
         } else {
             call.api.write_in(turn, Write::replace(old, new)).await?
         };

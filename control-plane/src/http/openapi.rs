@@ -51,6 +51,13 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
         let collection = collection_path(of);
         let one = format!("{collection}/{{name}}");
         paths.insert(collection, json!({"post": operation(of, "post")}));
+        // `kubectl explain` 1.27 finds a kind by the path that lists it in all namespaces.
+        let all = format!("{}/{}", prefix(of), of.kind().info().plural);
+        super::json::set(
+            paths.entry(all).or_insert(json!({})),
+            "get",
+            operation(of, "list"),
+        );
         let object = json!({"put": operation(of, "put"), "patch": operation(of, "patch")});
         paths.insert(one, object);
     }
@@ -109,6 +116,11 @@ fn operation(of: &Resource, action: &str) -> Value {
     let info = of.kind().info();
     let parameter = |name: &str| json!({"name": name, "in": "query", "schema": {"type": "string", "uniqueItems": true}});
     let parameters = ["dryRun", "fieldManager", "fieldValidation"].map(parameter);
+    let parameters = if action == "list" {
+        &[][..]
+    } else {
+        &parameters
+    };
     json!({
         "operationId": format!("{action}{}{}", of.version(), info.name),
         "parameters": parameters,

@@ -1,5 +1,7 @@
 //! Custom resources: what is wrong with them by the schema of their definition. Worded as kube-apiserver words it.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::definition::{Structure, Version};
 use skiff_api::jsonpath::{Path, shown};
@@ -33,8 +35,8 @@ pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
 pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value> {
     let own = version.additional_printer_columns.iter();
     let own = own.map(|column| {
-        let path = Path::parse(&column.json_path).unwrap_or_default();
-        let Some(found) = path.find(object).first().copied() else {
+        let path = Path::parse(&column.json_path).ok();
+        let Some(found) = path.and_then(|path| path.find(object).first().copied()) else {
             return Value::Null;
         };
         match column.of.as_str() {
@@ -194,18 +196,16 @@ fn count(schema: &Value, limit: &str) -> Option<usize> {
 /// The type that a value should have, if it has another one.
 fn wrong_type(schema: &Value, value: &Value) -> Option<String> {
     let is = |mark: &str| schema.get(mark) == Some(&Value::Bool(true));
-    let is_whole =
-        || value.is_i64() || value.is_u64() || value.as_f64().is_some_and(|n| n.fract() == 0.0);
     let wanted = schema.get("type").and_then(Value::as_str).unwrap_or("");
     let fits = match wanted {
         _ if value.is_null() && is("nullable") => true,
         _ if is("x-kubernetes-int-or-string") => {
-            let fits = value.is_string() || is_whole();
+            let fits = value.is_string() || value.is_i64();
             return (!fits).then(|| "integer or string".to_owned());
         }
         "string" => value.is_string(),
         "boolean" => value.is_boolean(),
-        "integer" => is_whole(),
+        "integer" => value.is_i64(),
         "number" => value.is_number(),
         "array" => value.is_array(),
         "object" => value.is_object(),
@@ -244,7 +244,7 @@ fn number(schema: &Value, value: &Value, at: &At<'_, '_>, errors: &mut Errors) {
         _ => {}
     }
     if let Some(step) = limit("multipleOf").filter(|step| *step > 0.0)
-        && (number / step).fract() != 0.0
+        && (number / step - (number / step).round()).abs() > 1e-9
     {
         say(format!("a multiple of {step}"));
     }
@@ -298,7 +298,7 @@ fn size(schema: &Value, [least, most]: [&str; 2], at: &At<'_, '_>, errors: &mut 
     }
 }
 
-/// Whether a text is what a `format` says. Formats that Kubernetes does not know mean nothing to it.
+/// Whether a text is what a `format` says. Other formats than these are not checked.
 fn has_format(format: &str, text: &str) -> bool {
     let is_uuid = || {
         let shape = |(place, letter): (usize, char)| match place {
@@ -313,6 +313,7 @@ fn has_format(format: &str, text: &str) -> bool {
         "ipv4" => text.parse::<std::net::Ipv4Addr>().is_ok(),
         "ipv6" => text.parse::<std::net::Ipv6Addr>().is_ok(),
         "uuid" => is_uuid(),
+        "byte" => STANDARD.decode(text).is_ok(),
         _ => true,
     }
 }

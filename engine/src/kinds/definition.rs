@@ -35,6 +35,11 @@ pub(super) static RULES: Rules = Rules {
     warn: |definition, found| {
         let spec = definition.field("spec");
         for version in spec.field("versions").each() {
+            for column in version.field("additionalPrinterColumns").each() {
+                if let Err(why) = Path::parse(column.field("jsonPath").text()) {
+                    found.add(&column, &format!("the column stays empty: {why}"));
+                }
+            }
             let schema = version.field("schema");
             let schema = schema.field("openAPIV3Schema");
             if schema.value().is_some_and(schema::has_rules) {
@@ -197,7 +202,10 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
         let schema = version.field("schema");
         schema::validate(&schema.field("openAPIV3Schema"), errors);
         for column in version.field("additionalPrinterColumns").each() {
-            path(&column.field("jsonPath"), errors);
+            let path = column.field("jsonPath");
+            if !path.text().starts_with('.') {
+                errors.invalid(&path, "must be a simple json path starting with .");
+            }
         }
         scale(&version.field("subresources").field("scale"), errors);
         for field in version.field("selectableFields").each() {

@@ -232,7 +232,7 @@ impl Document {
             Value::Object(map) => {
                 map.insert(last.to_owned(), value);
             }
-            Value::Array(list) if last == "-" => list.push(value),
+            Value::Array(list) if last == "-" || last == "-1" => list.push(value),
             Value::Array(list) => match position(last) {
                 Some(at) if at <= list.len() => list.insert(at, value),
                 Some(at) => return Err(bad_index(op, &path.text, &at.to_string())),
@@ -273,7 +273,8 @@ impl Document {
         };
         let last = path.tokens.last().map_or("", String::as_str);
         let place = match parent {
-            Value::Object(map) => map.get_mut(last),
+            // Against the RFC, kube-apiserver replaces a key that is missing, and webhooks rely on it.
+            Value::Object(map) => Some(map.entry(last).or_insert(Value::Null)),
             Value::Array(list) => position(last).and_then(|at| list.get_mut(at)),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
         };

@@ -115,6 +115,12 @@ fn json_patch_does_what_the_rfc_shows() {
             json!({"baz": "boo"}),
         ),
         (
+            "replace what is missing, add at -1",
+            json!({"l": [1]}),
+            json!([{"op": "replace", "path": "/a", "value": 1}, {"op": "add", "path": "/l/-1", "value": 2}]),
+            json!({"a": 1, "l": [1, 2]}),
+        ),
+        (
             "replace by null",
             json!({"baz": 1}),
             json!([{"op": "replace", "path": "/baz", "value": null}]),
@@ -197,10 +203,6 @@ fn a_json_patch_that_does_not_fit_says_where() {
         (
             json!([{"op": "remove", "path": "/x"}]),
             "error in remove for path: '/x': Unable to remove nonexistent key: x: missing value",
-        ),
-        (
-            json!([{"op": "replace", "path": "/x", "value": 1}]),
-            "replace operation does not apply: doc is missing key: /x: missing value",
         ),
         (
             json!([{"op": "test", "path": "/n", "value": 2}]),

@@ -9,6 +9,7 @@ fn definition() -> Value {
     let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {
         "spec": {"type": "object", "required": ["colour"], "properties": {
             "colour": {"type": "string", "enum": ["red", "blue"]},
+            "free": {"x-kubernetes-preserve-unknown-fields": true},
             "size": {"type": "integer", "minimum": 1, "default": 3},
             "parts": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"],
                 "items": {"type": "object", "required": ["name"], "properties": {
@@ -156,6 +157,8 @@ async fn fields_of_custom_resources_have_owners() {
     apply("two", json!([{"name": "x", "weight": 2}]))
         .await
         .fails(409, "conflict with \"one\"");
+    let untouched = apply("three", Value::Null).await.is(200);
+    assert_eq!(untouched["spec"], both["spec"], "null claims nothing");
     let less = apply("one", json!([])).await.is(200);
     assert_eq!(less["spec"]["parts"], json!([{"name": "y", "weight": 2}]));
 }
@@ -303,4 +306,41 @@ async fn an_operator_applies_its_status_and_names_its_finalizer() {
     for path in ["/", "/version/", "/apis/http.test/v1/"] {
         server.get(path).await.is(200);
     }
+}
+
+#[tokio::test]
+async fn what_is_stored_can_be_read_again_and_is_the_same() {
+    let server = server().await;
+    let nested =
+        |levels| (0..levels).fold(json!("\\\"{[".repeat(200)), |inner, _| json!({"a": inner}));
+    let post = |name, free: Value| {
+        server.post(
+            WIDGETS,
+            widget(name, json!({"colour": "red", "free": free})),
+        )
+    };
+    post("deep", nested(100)).await.is(201);
+    post("deeper", nested(122)).await.fails(413, "nest deeper");
+    let numbers = post("numbers", json!([985.690_694_632_869_5, 1.0]))
+        .await
+        .is(201);
+    assert_eq!(numbers["spec"]["free"].to_string(), "[985.6906946328695,1]");
+    assert!(server.get(WIDGETS).await.is(200).is_object());
+}
+
+#[tokio::test]
+async fn defaults_of_defaults_have_an_end() {
+    let server = Server::new().await;
+    let text = json!({"type": "string", "default": "x".repeat(1000)});
+    let many = (0..4).fold(text, |inner, _| {
+        json!({"type": "array", "default": vec![json!({}); 100],
+        "items": {"type": "object", "properties": {"a": inner}}})
+    });
+    let mut definition = definition();
+    definition["spec"]["versions"][1]["schema"]["openAPIV3Schema"]["properties"]["a"] = many;
+    server.post(DEFINITIONS, definition).await.is(201);
+    server
+        .post(WIDGETS, widget("a", json!({"colour": "red"})))
+        .await
+        .is(413);
 }
