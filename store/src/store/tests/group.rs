@@ -10,6 +10,8 @@ use super::*;
 struct Wire {
     stores: Arc<Mutex<BTreeMap<u64, Store>>>,
     snapshots: Arc<AtomicUsize>,
+    /// By member: while one is locked, that member stops after the next changes that it applies.
+    brakes: Arc<[tokio::sync::Mutex<()>; 8]>,
 }
 
 impl Outbound for Wire {
@@ -56,7 +58,16 @@ impl Wire {
             checkpoint_bytes: 20_000,
             ..world.config()
         };
-        let store = Store::open(config, ignore()).unwrap();
+        let (brakes, own) = (Arc::clone(&self.brakes), usize::try_from(member).unwrap());
+        let brake = move |_: &State, _: News<'_>| {
+            drop(
+                brakes
+                    .get(own)
+                    .filter(|one| one.try_lock().is_err())
+                    .map(tokio::sync::Mutex::blocking_lock),
+            )
+        };
+        let store = Store::open(config, Box::new(brake)).unwrap();
         self.stores.lock().unwrap().insert(member, store.clone());
         store
     }
@@ -284,5 +295,27 @@ fn a_group_of_one_grows_to_three_hands_over_and_shrinks() {
         others[1].propose(create("without", 10)).await.unwrap();
         assert_eq!(others[0].read().await.unwrap().len(), 102);
         wire.stores.lock().unwrap().clear();
+    });
+}
+
+#[test]
+fn a_leader_catches_up_with_what_a_follower_shows() {
+    use futures_util::FutureExt as _;
+    use skiff_api::Revision;
+    run(async {
+        let wire = Wire::default();
+        let stores: Vec<_> = (1..=3).map(|member| wire.open(member)).collect();
+        let first = leader(&stores).await;
+        let (leader, follower) = (&stores[first], &stores[(first + 1) % 3]);
+        let brake = wire.brakes[first + 1].lock().await;
+        for (name, revision) in [("a", 1), ("b", 2)] {
+            let leader = leader.clone();
+            tokio::spawn(async move { leader.propose(create(name, 1)).await });
+            follower.reached(Revision(revision)).await.unwrap();
+        }
+        assert!(leader.caught_up().now_or_never().is_none());
+        drop(brake);
+        leader.caught_up().await.unwrap();
+        assert_eq!(leader.state().len(), 2);
     });
 }
