@@ -7,8 +7,10 @@
 //! - `path`, `query`, `options`, `negotiate`, `body`: what is asked; `reply`, `encode`, `table`:
 //!   how it is answered;
 //! - `filter`, `fields`, `pages`: which objects; `list`, `watching`, `socket`, `read`: reads;
-//! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes; `discovery`, `openapi`, `access`: about the API.
+//! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
+//! - `about`, `discovery`, `openapi`, `access`: about the API.
 
+mod about;
 mod access;
 mod allocation;
 mod apply;
@@ -43,24 +45,21 @@ mod watching;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
-use http::request::Parts;
-use http::{Method, StatusCode};
+use http::Method;
 use hyper::body::Body as _;
 use skiff_api::{Reason, Resource};
-use skiff_engine::State;
 use skiff_store::Store;
 use skiff_store::watch::WatchHub;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::auth::{self, What, Who, permit};
+use crate::auth::{self, Who};
 use crate::nodes::Nodes;
 use crate::webhooks::Webhooks;
 use negotiate::BodyType;
@@ -74,8 +73,6 @@ use socket::Handshake;
 
 /// Large objects that are worked on at once, each on a thread of its own.
 const HEAVY_AT_ONCE: usize = 8;
-/// How long an answer to "are you ready" is good for others who ask.
-const READY_FOR: Duration = Duration::from_millis(100);
 
 /// What the API is made of.
 pub struct Api {
@@ -181,40 +178,6 @@ impl Api {
         Route::parse(path, &find).ok_or_else(not_found)
     }
 
-    /// Answers what is asked about the API itself.
-    async fn about(
-        &self,
-        route: &Route,
-        who: &Who<'_>,
-        parts: &Parts,
-        body: Body,
-    ) -> Result<Response, Refused> {
-        let path = parts.uri.path();
-        let path = path
-            .strip_suffix('/')
-            .filter(|rest| !rest.is_empty())
-            .unwrap_or(path);
-        let is_review = matches!(route, Route::Review(_));
-        let method = if is_review { "POST" } else { "GET" };
-        permit(&self.store, who, &What::Path { method, path }).await?;
-        let fits = match parts.method {
-            Method::GET | Method::HEAD => !is_review,
-            Method::POST => is_review,
-            _ => false,
-        };
-        match (route, who.identity) {
-            _ if !fits => Err(not_allowed()),
-            (Route::Health, _) => Ok(self.health(path).await),
-            (Route::Version, _) => Ok(discovery::version()),
-            (Route::Review(asked), Some(who)) => {
-                access::review(self, who, *asked, &parts.headers, body).await
-            }
-            (route, _) => {
-                describe(route, &parts.headers, &self.read().await?).ok_or_else(not_found)
-            }
-        }
-    }
-
     /// Does work that may take long without holding up the requests that share its thread.
     async fn apart<T>(&self, work: impl Future<Output = T>) -> T {
         let runtime = Handle::current();
@@ -225,36 +188,7 @@ impl Api {
         let _turn = self.heavy.acquire().await;
         tokio::task::block_in_place(|| runtime.block_on(work))
     }
-
-    /// Ready means that reads and writes would be answered; alive, that anything is.
-    async fn health(&self, path: &str) -> Response {
-        let trouble = match path.starts_with("/readyz") {
-            false => None,
-            true if !self.is_ready().await => Some("there is no leader"),
-            true => self.store.status().disk_full.then_some(DISK_FULL),
-        };
-        let code = match trouble {
-            None => StatusCode::OK,
-            Some(_) => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        reply::full(code, reply::TEXT, trouble.unwrap_or("ok"))
-    }
-
-    async fn is_ready(&self) -> bool {
-        let mut known = self.ready.lock().await;
-        let fresh = known.filter(|(at, _)| at.elapsed() < READY_FOR);
-        if let Some((_, ready)) = fresh {
-            return ready;
-        }
-        let ready = self.store.read().await.is_ok();
-        *known = Some((Instant::now(), ready));
-        ready
-    }
 }
-
-/// What `/readyz` says of a server that has no space for more.
-const DISK_FULL: &str = "the disk is full: reads are answered, larger writes are refused; make space in \
-                         the data directory's file system";
 
 /// Agents send JSON. What YAML costs to read is hard to bound, so a stolen node gets none read.
 fn refuse_yaml_of_nodes(who: &Who<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
@@ -296,21 +230,6 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
         reply::without_body(response)
     } else {
         response
-    }
-}
-
-/// Answers questions about the API itself.
-fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
-    match route {
-        Route::Root => Some(discovery::root(state)),
-        Route::CoreVersions => Some(discovery::core_versions(headers, state)),
-        Route::Groups => Some(discovery::groups(headers, state)),
-        Route::Group(name) => discovery::group(name, state),
-        Route::Resources(version) => discovery::resources(version, state),
-        Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
-        Route::OpenApiV3 => Some(openapi::root(state)),
-        Route::OpenApiV3Of(version) => openapi::document(version, state),
-        Route::Version | Route::Health | Route::Review(_) | Route::Objects(_) => None,
     }
 }
 

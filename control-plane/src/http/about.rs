@@ -1,0 +1,98 @@
+//! What is asked about the API itself: health, version, discovery, schemas, and the client's own rights.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::Response;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use skiff_engine::State;
+use tokio::time::Instant;
+
+use super::path::Route;
+use super::reply::{self, Refused};
+use super::{Api, access, discovery, not_allowed, not_found, openapi};
+use crate::auth::{What, Who, permit};
+
+/// How long an answer to "are you ready" is good for others who ask.
+const READY_FOR: Duration = Duration::from_millis(100);
+
+/// What `/readyz` says of a server that has no space for more.
+const DISK_FULL: &str = "the disk is full: reads are answered, larger writes are refused; make space in \
+                         the data directory's file system";
+
+impl Api {
+    /// Answers what is asked about the API itself.
+    pub(super) async fn about(
+        &self,
+        route: &Route,
+        who: &Who<'_>,
+        parts: &Parts,
+        body: Body,
+    ) -> Result<Response, Refused> {
+        let path = parts.uri.path();
+        let path = path
+            .strip_suffix('/')
+            .filter(|rest| !rest.is_empty())
+            .unwrap_or(path);
+        let is_review = matches!(route, Route::Review(_));
+        let method = if is_review { "POST" } else { "GET" };
+        permit(&self.store, who, &What::Path { method, path }).await?;
+        let fits = match parts.method {
+            Method::GET | Method::HEAD => !is_review,
+            Method::POST => is_review,
+            _ => false,
+        };
+        match (route, who.identity) {
+            _ if !fits => Err(not_allowed()),
+            (Route::Health, _) => Ok(self.health(path).await),
+            (Route::Version, _) => Ok(discovery::version()),
+            (Route::Review(asked), Some(who)) => {
+                access::review(self, who, *asked, &parts.headers, body).await
+            }
+            (route, _) => {
+                describe(route, &parts.headers, &self.read().await?).ok_or_else(not_found)
+            }
+        }
+    }
+
+    /// Ready means that reads and writes would be answered; alive, that anything is.
+    async fn health(&self, path: &str) -> Response {
+        let trouble = match path.starts_with("/readyz") {
+            false => None,
+            true if !self.is_ready().await => Some("there is no leader"),
+            true => self.store.status().disk_full.then_some(DISK_FULL),
+        };
+        let code = match trouble {
+            None => StatusCode::OK,
+            Some(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        reply::full(code, reply::TEXT, trouble.unwrap_or("ok"))
+    }
+
+    async fn is_ready(&self) -> bool {
+        let mut known = self.ready.lock().await;
+        let fresh = known.filter(|(at, _)| at.elapsed() < READY_FOR);
+        if let Some((_, ready)) = fresh {
+            return ready;
+        }
+        let ready = self.store.read().await.is_ok();
+        *known = Some((Instant::now(), ready));
+        ready
+    }
+}
+
+/// Answers questions about the API itself.
+fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
+    match route {
+        Route::Root => Some(discovery::root(state)),
+        Route::CoreVersions => Some(discovery::core_versions(headers, state)),
+        Route::Groups => Some(discovery::groups(headers, state)),
+        Route::Group(name) => discovery::group(name, state),
+        Route::Resources(version) => discovery::resources(version, state),
+        Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
+        Route::OpenApiV3 => Some(openapi::root(state)),
+        Route::OpenApiV3Of(version) => openapi::document(version, state),
+        Route::Version | Route::Health | Route::Review(_) | Route::Objects(_) => None,
+    }
+}
