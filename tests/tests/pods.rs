@@ -22,7 +22,11 @@ fn containers_get_what_their_pods_ask_for() {
     let security = "securityContext";
     let sysctl = json!({"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"});
     let cases: [(&str, Value, &str); 10] = [
-        ("hostPID", false.into(), &format!("[ $$ = 1 ] && ! {ipc}")),
+        (
+            "hostPID",
+            false.into(),
+            &format!("[ ${{$}} = 1 ] && ! {ipc}"),
+        ),
         ("hostPID", true.into(), &pid),
         (
             security,
@@ -33,7 +37,7 @@ fn containers_get_what_their_pods_ask_for() {
         (
             "shareProcessNamespace",
             true.into(),
-            &format!("[ $$ != 1 ] && ! {pid}"),
+            &format!("[ ${{$}} != 1 ] && ! {pid}"),
         ),
         (security, json!({"seLinuxOptions": {}}), "true"),
         (

@@ -81,6 +81,7 @@ spec:
         - name: db-password
           mountPath: /run/secrets/db_password
           subPath: db_password
+      enableServiceLinks: false
       nodeSelector:
         kubernetes.io/hostname: n1
       volumes:
@@ -119,6 +120,7 @@ spec:
       - name: mail
         image: mailhog
         imagePullPolicy: IfNotPresent
+      enableServiceLinks: false
 ---
 apiVersion: v1
 kind: Service
@@ -142,6 +144,7 @@ spec:
     image: shop/web:1.2
     args:
     - migrate
+  enableServiceLinks: false
   restartPolicy: Never
 # web.yaml
 apiVersion: apps/v1
@@ -189,6 +192,7 @@ spec:
         - name: web-web-conf
           mountPath: /etc/web.conf
           subPath: web.conf
+      enableServiceLinks: false
       volumes:
       - name: web-web-conf
         configMap:
