@@ -3,7 +3,7 @@
 use skiff_api::{Key, Kind};
 
 use super::deletion::{self, Haste};
-use super::{Controller, Plan, all};
+use super::{Controller, Plan, all, garbage};
 use crate::admit;
 use crate::apply::Change;
 use crate::command::Write;
@@ -56,6 +56,14 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         plan.again_if_written(stamper.at());
         return plan;
     }
+    // Without the definition, the collector cannot tell that an owner of its kind is gone.
+    if let Some(kind) = kind {
+        plan = garbage::dependents_of(state, kind, stamper);
+    }
+    if !plan.writes.is_empty() {
+        plan.again_if_written(stamper.at());
+        return plan;
+    }
     let mut draft = Draft::of(definition);
     draft.retain("finalizers", |finalizer| finalizer != CLEANUP);
     if admit::is_gone(&draft.clone().object()) {
@@ -75,7 +83,7 @@ mod tests {
     use crate::command::Command;
 
     #[test]
-    fn a_definition_goes_behind_its_objects() {
+    fn a_definition_goes_behind_its_objects_and_their_dependents() {
         let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
             "metadata": {"name": "bolts.plan.test", "uid": "1", "finalizers": [CLEANUP],
                 "deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0},
@@ -88,7 +96,11 @@ mod tests {
                 "metadata": {"name": name, "namespace": "d", "uid": name}});
             Object::new(kind, value, None).unwrap()
         };
-        let mut state = State::restore(Revision(1), [definition.clone(), bolt("a"), bolt("b")]);
+        let nut = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "nut", "namespace": "d",
+            "uid": "n", "ownerReferences": [{"apiVersion": "plan.test/v1", "kind": "Bolt", "name": "a", "uid": "a"}]}});
+        let nut = Object::from_value(nut).unwrap();
+        let mut state =
+            State::restore(Revision(1), [definition.clone(), bolt("a"), bolt("b"), nut]);
         assert_eq!(state.kinds().last(), Some(kind));
         // Nobody can be quicker than the plan.
         let early = Command {
@@ -108,7 +120,7 @@ mod tests {
                 writes,
                 ..early.clone()
             };
-            assert_eq!(state.apply(&command).changes.len(), 2 - passes);
+            assert_eq!(state.apply(&command).changes.len(), [2, 1, 1][passes]);
             passes += 1;
         }
         assert!(state.is_empty());

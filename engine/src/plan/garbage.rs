@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use skiff_api::{Key, Object, Owner, Scope, Uid};
+use skiff_api::{Key, Kind, Object, Owner, Scope, Uid};
 
 use super::deletion::{self, Haste};
 use super::{Controller, Plan};
@@ -84,6 +84,25 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         Some(Propagation::Background) => {}
         None if object.meta().deletion.is_none() => collect(state, object, stamper, &mut plan),
         None => {}
+    }
+    plan
+}
+
+/// Collects what depends on objects of a kind that are gone.
+pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    for object in state
+        .objects()
+        .filter(|object| object.meta().deletion.is_none())
+    {
+        let mut owners = object
+            .meta()
+            .owners
+            .iter()
+            .filter_map(|owner| state.owner_key(object, owner));
+        if plan.writes.len() < BURST && owners.any(|owner| owner.kind == kind) {
+            collect(state, object, stamper, &mut plan);
+        }
     }
     plan
 }
