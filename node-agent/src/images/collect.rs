@@ -13,6 +13,9 @@ use crate::runtime::{Disk, ImageSummary};
 /// Kubernetes'.
 const AGE_MIN: Duration = Duration::from_secs(120);
 
+/// An image that somebody would miss goes no further below the upper threshold than this, in percent of the disk.
+const MARGIN_MAX: u64 = 10;
+
 /// Images that `skiff image load` has brought have this name as well, with a number as its tag.
 pub const LOADED: &str = "skiff.io/loaded";
 
@@ -69,7 +72,7 @@ impl Thresholds {
         let high = match self.high {
             100 => 100,
             high => high
-                .saturating_sub(percent.unwrap_or_default())
+                .saturating_sub(percent.unwrap_or_default().min(MARGIN_MAX))
                 .max(low + 1),
         };
         Self { high, low, ..self }
@@ -279,13 +282,13 @@ mod tests {
     #[test]
     fn a_small_disk_needs_more_room_for_one_more() {
         let cases = [
-            // percent of the disk that each image has, how full the disk may be before the next
-            (0, 80),
-            (2, 80),
-            (5, 74),
-            (30, 40),
+            // percent of the disk that each image has, how full the disk may be before the next, and before one is missed
+            (0, 80, 85),
+            (2, 80, 81),
+            (5, 74, 75),
+            (30, 40, 75),
         ];
-        for (size_bytes, expected) in cases {
+        for (size_bytes, low, high) in cases {
             let disk = Disk {
                 total_bytes: 100,
                 free_bytes: 0,
@@ -295,8 +298,7 @@ mod tests {
                 ..stored("a", 0, Need::Nobody).image
             };
             let limits = Thresholds::default().for_one_more(&disk, &[image]);
-            assert_eq!(limits.low, expected, "{size_bytes} %");
-            assert_eq!(limits.high, if size_bytes == 0 { 85 } else { expected + 1 });
+            assert_eq!((limits.low, limits.high), (low, high), "{size_bytes} %");
         }
         let empty = Thresholds::default().for_one_more(&Disk::default(), &[]);
         assert_eq!(empty, Thresholds::default());
