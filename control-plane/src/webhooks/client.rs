@@ -25,6 +25,8 @@ use crate::pki::bundle_tls;
 
 /// Calls to one webhook at once: one that hangs uses up neither descriptors nor an agent's streams.
 const CALLS_MAX: usize = 16;
+/// Go's words for a time-out, which clients look for.
+const TOO_LATE: &str = "context deadline exceeded";
 /// Idle connections that are kept, to all webhooks together; the oldest go first.
 const IDLE_MAX: usize = 32;
 /// The largest answer: a patch in base64 that replaces the largest object.
@@ -70,7 +72,7 @@ impl Webhooks {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_body()),
             Ok(Ok(answer)) => format!("the webhook answered {}", answer.status()),
             Ok(Err(err)) => err.to_string(),
-            Err(_) => "context deadline exceeded".to_owned(),
+            Err(_) => TOO_LATE.to_owned(),
         };
         Err(format!(
             "failed to call webhook: Post {:?}: {why}",
@@ -112,10 +114,13 @@ impl Webhooks {
         }
         backends.shuffle(&mut rand::rng());
         let mut failure = Failed::from("no endpoints available");
+        // A silent backend leaves time for two others.
+        let patience = hook.timeout / u32::try_from(backends.len().clamp(1, 3))?;
         for backend in backends {
-            match self.connect(config, host, backend).await {
-                Ok(connection) => return self.exchange(connection, request).await,
-                Err(err) => failure = err,
+            match tokio::time::timeout(patience, self.connect(config, host, backend)).await {
+                Ok(Ok(connection)) => return self.exchange(connection, request).await,
+                Ok(Err(err)) => failure = err,
+                Err(_) => failure = TOO_LATE.into(),
             }
         }
         Err(failure)
