@@ -39,6 +39,7 @@ pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper)
         let known = known.map_or(&[][..], Vec::as_slice);
         let wanted = if why.is_none() { &here[..] } else { &[] };
         if let Some(note) = note.filter(|_| is_nobodys && known.is_empty())
+            && super::is_open(state, &ingress.key().namespace)
             && event::last_recorded(state, &note).is_none()
         {
             writes.push(event::record(state, &note, stamper));
