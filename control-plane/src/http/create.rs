@@ -129,5 +129,13 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
             return Ok(created);
         }
     }
+    // A write also fails if the namespace has changed, or the kind's definition is gone.
+    let state = call.api.store.state();
+    let is_guarded = review.is_some() || kind.is_custom();
+    if is_guarded && state.get(&Key::new(kind, namespace, &name)).is_none() {
+        let why =
+            "the object, its namespace or its definition has changed meanwhile; please try again";
+        return Err(refuse(Reason::Conflict, why));
+    }
     Err(Status::already_exists(kind, &name).into())
 }
