@@ -138,6 +138,15 @@ pub fn map_at<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<Stri
     entry.as_object_mut()
 }
 
+/// The key that `serde_json` keeps for itself, in quotes, if a text that it has written has it. It cannot read a map
+/// again that begins with this key.
+#[must_use]
+pub fn reserved_key(json: &[u8]) -> Option<&'static str> {
+    const KEY: &str = r#""$serde_json::private::RawValue":"#;
+    let has_it = json.contains(&b'$') && String::from_utf8_lossy(json).contains(KEY);
+    has_it.then(|| KEY.trim_end_matches(':'))
+}
+
 /// Whether lists and maps in a JSON text nest deeper than so many levels.
 #[must_use]
 pub fn is_deeper(json: &[u8], levels: usize) -> bool {

@@ -286,6 +286,10 @@ fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Objec
             format!("the object and its managedFields would nest deeper than {DEPTH_MAX} levels");
         return Err(Status::failure(Reason::RequestEntityTooLarge, why));
     }
+    if let Some(key) = skiff_api::json::reserved_key(object.body()) {
+        let why = format!("no map may have the key {key}");
+        return Err(Status::failure(Reason::BadRequest, why));
+    }
     Ok(object)
 }
 

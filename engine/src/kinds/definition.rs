@@ -3,6 +3,8 @@
 
 mod schema;
 
+use std::collections::BTreeSet;
+
 use serde_json::{Value, json};
 use skiff_api::definition::Definition;
 use skiff_api::json::{at, items, text};
@@ -162,6 +164,7 @@ fn validate(definition: &At<'_, '_>, errors: &mut Errors) {
         errors.invalid(&spec.field("preserveUnknownFields"), why);
     }
     versions(&spec, errors);
+    conversion(definition, errors);
 }
 
 fn check_group(definition: &At<'_, '_>, group: &At<'_, '_>, errors: &mut Errors) {
@@ -223,17 +226,26 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
             "must have exactly one version marked as storage version",
         );
     }
+}
+
+/// A conversion webhook is never asked, so only a definition that would never ask it may name one.
+fn conversion(definition: &At<'_, '_>, errors: &mut Errors) {
+    let (spec, status) = (definition.field("spec"), definition.field("status"));
     let conversion = spec.field("conversion");
     let strategy = conversion.field("strategy");
-    let served = all
+    let (all, stored) = (spec.field("versions"), status.field("storedVersions"));
+    let used: BTreeSet<String> = all
         .each()
-        .filter(|version| version.field("served").is_true());
+        .filter(|version| version.field("served").is_true() || version.field("storage").is_true())
+        .map(|version| version.field("name").text().to_owned())
+        .chain(stored.each().map(|name| name.text().to_owned()))
+        .collect();
     match strategy.text() {
         "None" => {}
-        "Webhook" if served.count() < 2 => {}
+        "Webhook" if used.len() < 2 => {}
         "Webhook" => {
-            let why = "this version of Skiff asks no webhook to convert: serve one version, or versions with the same \
-                       fields and the strategy None";
+            let why = "this version of Skiff asks no webhook to convert: serve and store one version (see \
+                       status.storedVersions), or versions with the same fields and the strategy None";
             errors.forbidden(&strategy, why);
         }
         _ => errors.not_supported(&strategy, &["None", "Webhook"]),

@@ -321,6 +321,12 @@ async fn what_is_stored_can_be_read_again_and_is_the_same() {
     };
     post("deep", nested(100)).await.is(201);
     post("deeper", nested(122)).await.fails(413, "nest deeper");
+    // Pruned of its first key, the map would begin with the other.
+    let reserved = json!({"!": 1, "$serde_json::private::RawValue": 1});
+    post("reserved", reserved.clone())
+        .await
+        .fails(400, "no map may have the key");
+    post("quoted", reserved.to_string().into()).await.is(201);
     let numbers = post("numbers", json!([985.690_694_632_869_5, 1.0]))
         .await
         .is(201);
@@ -343,4 +349,19 @@ async fn defaults_of_defaults_have_an_end() {
         .post(WIDGETS, widget("a", json!({"colour": "red"})))
         .await
         .is(413);
+}
+
+#[tokio::test]
+async fn a_definition_whose_stored_objects_need_conversion_is_refused() {
+    let server = server().await;
+    let path = format!("{DEFINITIONS}/widgets.http.test");
+    for (only, code) in [("v1beta1", 422), ("v1", 200)] {
+        let mut defined = server.get(&path).await.is(200);
+        defined["spec"]["conversion"] = json!({"strategy": "Webhook"});
+        for version in defined["spec"]["versions"].as_array_mut().unwrap() {
+            version["served"] = json!(version["name"] == only);
+            version["storage"] = json!(version["name"] == only);
+        }
+        server.put(&path, defined).await.is(code);
+    }
 }
