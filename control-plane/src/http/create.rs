@@ -129,13 +129,17 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
             return Ok(created);
         }
     }
-    // A write also fails if the namespace has changed, or the kind's definition is gone.
-    let state = call.api.store.state();
-    let is_guarded = review.is_some() || kind.is_custom();
-    if is_guarded && state.get(&Key::new(kind, namespace, &name)).is_none() {
+    let key = Key::new(kind, namespace, &name);
+    Err(not_created(call, &key, review.is_some()))
+}
+
+/// Why a write has failed: the name is taken, the namespace has changed during a review, or the kind's definition is
+/// gone.
+fn not_created(call: &Call, key: &Key, is_reviewed: bool) -> Refused {
+    if (is_reviewed || key.kind.is_custom()) && call.api.store.state().get(key).is_none() {
         let why =
             "the object, its namespace or its definition has changed meanwhile; please try again";
-        return Err(refuse(Reason::Conflict, why));
+        return refuse(Reason::Conflict, why);
     }
-    Err(Status::already_exists(kind, &name).into())
+    Status::already_exists(key.kind, &key.name).into()
 }
