@@ -1,5 +1,11 @@
-//! Who a node is, and what its cluster is called on its machine: the words that servers and agents share
-//! about that.
+//! Who nodes, pods and users are, and what a cluster is called on a machine: the words that servers, agents and
+//! the command line share about that.
+
+/// The ConfigMap of each namespace that has the cluster's CAs under `ca.crt`.
+pub const ROOT_CA: &str = "kube-root-ca.crt";
+
+/// The label of the ConfigMaps in `kube-system` that each keep one user's certificate valid.
+pub const USER_RECORD: &str = "skiff.io/user";
 
 /// The annotation of a Node with the key that its name belongs to: the SHA-256 of the public key, in
 /// hex. There are two of them, with a comma between, while a new key takes the place of an old one.

@@ -53,6 +53,11 @@ pub fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
         .map_or(&[], Vec::as_slice)
 }
 
+/// The texts in the list at a pointer.
+pub fn texts<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    items(value, pointer).iter().filter_map(Value::as_str)
+}
+
 /// How many items or entries are at a pointer.
 #[must_use]
 pub fn len(value: &Value, pointer: &str) -> usize {

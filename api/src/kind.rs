@@ -46,6 +46,10 @@ pub enum Subresource {
     Eviction,
     /// The scheduler's assignment of a pod to a node.
     Binding,
+    /// A new token of a ServiceAccount (`authentication.k8s.io/v1 TokenRequest`).
+    Token,
+    /// The verdict on a CertificateSigningRequest.
+    Approval,
     /// New resources for the containers of a running pod.
     Resize,
 }
@@ -60,6 +64,8 @@ impl Subresource {
             Self::Log => "log",
             Self::Eviction => "eviction",
             Self::Binding => "binding",
+            Self::Token => "token",
+            Self::Approval => "approval",
             Self::Resize => "resize",
         }
     }
@@ -122,7 +128,7 @@ impl KindInfo {
 }
 
 use Scope::{Cluster, Namespaced};
-use Subresource::{Binding, Eviction, Log, Resize, Scale, Status};
+use Subresource::{Approval, Binding, Eviction, Log, Resize, Scale, Status, Token};
 
 /// Makes a constant and a row of the table of each kind.
 macro_rules! kinds {
@@ -161,7 +167,7 @@ kinds! {
     ConfigMap, 1, "", "configmaps", "configmap", ["cm"], Namespaced, [], [];
     Secret, 1, "", "secrets", "secret", [], Namespaced, [], [];
     Event, 1, "", "events", "event", ["ev"], Namespaced, [], [];
-    ServiceAccount, 1, "", "serviceaccounts", "serviceaccount", ["sa"], Namespaced, [], [];
+    ServiceAccount, 1, "", "serviceaccounts", "serviceaccount", ["sa"], Namespaced, [], [Token];
     Service, 2, "", "services", "service", ["svc"], Namespaced, ["all"], [Status];
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
@@ -172,11 +178,17 @@ kinds! {
         "validatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
     CustomResourceDefinition, 6, "apiextensions.k8s.io", "customresourcedefinitions", "customresourcedefinition",
         ["crd", "crds"], Cluster, ["api-extensions"], [Status];
+    CertificateSigningRequest, 7, "certificates.k8s.io", "certificatesigningrequests", "certificatesigningrequest",
+        ["csr"], Cluster, [], [Status, Approval];
     Lease, 1, "coordination.k8s.io", "leases", "lease", [], Namespaced, [], [];
     EndpointSlice, 2, "discovery.k8s.io", "endpointslices", "endpointslice", [], Namespaced, [], [];
     Ingress, 2, "networking.k8s.io", "ingresses", "ingress", ["ing"], Namespaced, [], [Status];
     IngressClass, 2, "networking.k8s.io", "ingressclasses", "ingressclass", [], Cluster, [], [];
     NetworkPolicy, 2, "networking.k8s.io", "networkpolicies", "networkpolicy", ["netpol"], Namespaced, [], [];
+    ClusterRole, 7, "rbac.authorization.k8s.io", "clusterroles", "clusterrole", [], Cluster, [], [];
+    ClusterRoleBinding, 7, "rbac.authorization.k8s.io", "clusterrolebindings", "clusterrolebinding", [], Cluster, [], [];
+    Role, 7, "rbac.authorization.k8s.io", "roles", "role", [], Namespaced, [], [];
+    RoleBinding, 7, "rbac.authorization.k8s.io", "rolebindings", "rolebinding", [], Namespaced, [], [];
     PriorityClass, 5, "scheduling.k8s.io", "priorityclasses", "priorityclass", ["pc"], Cluster, [], [];
 }
 

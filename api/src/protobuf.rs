@@ -253,7 +253,18 @@ fn entry(
             _ => {}
         }
     }
-    entries.insert(key.to_owned(), value(of, content, None, room)?);
+    let mut read = Value::Array(Vec::new());
+    if let Node::List(..) = of.node() {
+        // A list in a map is field 1 of a message of its own.
+        for field in Fields(content.bytes()?) {
+            if let (1, item) = field? {
+                read = value(of, item, Some(read), room)?;
+            }
+        }
+    } else {
+        read = value(of, content, None, room)?;
+    }
+    entries.insert(key.to_owned(), read);
     Ok(())
 }
 

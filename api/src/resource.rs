@@ -191,12 +191,17 @@ impl Resource {
     #[must_use]
     pub fn body_kind(&self, part: Option<Subresource>) -> (&str, &str, &str) {
         match part {
-            None | Some(Subresource::Status | Subresource::Log | Subresource::Resize) => {
-                (self.group(), self.version(), self.kind.info().name)
-            }
+            None
+            | Some(
+                Subresource::Status
+                | Subresource::Approval
+                | Subresource::Log
+                | Subresource::Resize,
+            ) => (self.group(), self.version(), self.kind.info().name),
             Some(Subresource::Scale) => ("autoscaling", "v1", "Scale"),
             Some(Subresource::Eviction) => ("policy", "v1", "Eviction"),
             Some(Subresource::Binding) => ("", "v1", "Binding"),
+            Some(Subresource::Token) => ("authentication.k8s.io", "v1", "TokenRequest"),
         }
     }
 

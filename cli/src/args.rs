@@ -1,6 +1,7 @@
 //! What the command line says: one struct per verb, nothing decided yet.
 //! Every flag of the long-running commands and of the connection is also a `SKIFF_*` variable.
 
+mod access;
 mod backup;
 mod cluster;
 mod compose;
@@ -21,6 +22,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand};
 use skiff_client::Server;
 
+pub(crate) use access::{AccessArgs, HistoryArgs, UserCommand};
 pub(crate) use backup::{BackupArgs, RecoverArgs, RestoreArgs};
 pub(crate) use cluster::ClusterCommand;
 pub(crate) use compose::{ComposeCommand, ConvertArgs, ProjectArgs, UpArgs};
@@ -120,6 +122,9 @@ pub(crate) enum Command {
     /// Make, show and revoke the tokens with which machines join
     #[command(subcommand)]
     Token(TokenCommand),
+    /// Let people and programs in, show them, lock them out
+    #[command(subcommand)]
+    User(UserCommand),
     #[command(flatten)]
     Ask(Ask),
     /// Show the versions of this program and of the server
@@ -168,6 +173,8 @@ pub(crate) enum Ask {
     Drain(DrainArgs),
     /// Show events, the oldest first
     Events(EventsArgs),
+    /// Show who has changed an object
+    History(HistoryArgs),
     /// Wait until objects are as you say
     Wait(WaitArgs),
     /// Set or remove labels
@@ -213,6 +220,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<std::time::Duration, String> 
             "s" => std::time::Duration::from_secs(1),
             "m" => std::time::Duration::from_secs(60),
             "h" => std::time::Duration::from_secs(3600),
+            "d" => std::time::Duration::from_secs(24 * 3600),
             _ => return Err(wrong()),
         };
         total = unit

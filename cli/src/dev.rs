@@ -88,6 +88,8 @@ async fn start_server(args: &DevArgs, data_dir: &Path) -> Result<Server, CliErro
     let mut config = ServerConfig {
         pod_cidr: args.pod_cidr,
         service_cidr: args.service_cidr,
+        oidc: args.access.oidc(),
+        audit: args.access.audit(),
         taken: ranges::taken(data_dir, Some(&args.docker_host)).await,
         ..ServerConfig::new(data_dir.to_owned(), args.listen.unwrap_or(LISTEN))
     };

@@ -23,6 +23,7 @@ mod events;
 mod expose;
 mod gateway;
 mod get;
+mod history;
 mod image;
 mod input;
 mod logs;
@@ -40,6 +41,7 @@ mod set_image;
 mod sim;
 mod table;
 mod token;
+mod user;
 mod version;
 mod wait;
 
@@ -94,6 +96,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Image(verb) => image::run(connection, verb).await,
         Command::Node(verb) => node::run(connection, verb).await,
         Command::Token(verb) => token::run(connection, verb).await,
+        Command::User(verb) => user::run(connection, verb).await,
         Command::Sim(args) => sim::run(args).await,
         Command::Completion { shell } => complete(shell),
         Command::Version(args) => version::run(connection, &args).await,
@@ -130,6 +133,7 @@ async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
         Ask::Uncordon(args) => drain::cordon(cluster, args, drain::Mark::Uncordon).await,
         Ask::Drain(args) => drain::drain(cluster, args).await,
         Ask::Events(args) => events::run(cluster, args).await,
+        Ask::History(args) => history::run(cluster, args).await,
         Ask::Wait(args) => wait::run(cluster, args).await,
         Ask::Label(args) => annotate::run(cluster, args, annotate::Field::Labels).await,
         Ask::Annotate(args) => annotate::run(cluster, args, annotate::Field::Annotations).await,

@@ -31,6 +31,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
         storage_key: args.storage_key_file,
         taken,
         pod_security: args.pod_security,
+        oidc: args.access.oidc(),
+        audit: args.access.audit(),
         ..ServerConfig::new(args.data_dir, args.listen)
     };
     if let Some(life) = args.node_certificate_life {

@@ -1,6 +1,7 @@
 //! Where the servers are, whom to trust and who we are: kubeconfig files → [`ClientConfig`].
 
 mod kubeconfig;
+mod plugin;
 mod server;
 
 use std::time::Duration;

@@ -209,6 +209,9 @@ pub enum ConfigError {
         /// The way.
         what: &'static str,
     },
+    /// A credential plugin has given no token.
+    #[error("the kubeconfig's credential plugin {0}")]
+    Plugin(String),
     /// A server address that is none.
     #[error("{text:?} is not a server address: {why}; write https://HOST:PORT")]
     Server {

@@ -5,7 +5,6 @@
 //! and gets the answer to it from the leader. The account's key never leaves the servers.
 
 mod account;
-mod https;
 mod order;
 mod session;
 mod settings;

@@ -4,6 +4,7 @@
 //! | who | may | where it is listed |
 //! |---|---|---|
 //! | an administrator (`system:masters`) | everything | |
+//! | a user, a ServiceAccount | what roles grant | [`user`] |
 //! | a server | what servers ask of each other | [`paths`] |
 //! | a node | what its own pods and its own Node need | [`node`], [`paths`] |
 //! | a join token | join | [`paths`] |
@@ -19,6 +20,7 @@ mod paths;
 
 #[cfg(test)]
 mod tests;
+mod user;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,10 +28,11 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
-use skiff_api::{Kind, Millis, Object, Reason, Status, Subresource};
+use skiff_api::{Key, Kind, Millis, Object, Reason, Status, Subresource};
 use skiff_engine::State;
+use skiff_engine::rbac::{Action, Subject};
 
-pub(crate) use guard::{guard, permit};
+pub(crate) use guard::{guard, permit, with_newest};
 
 use crate::token::Token;
 
@@ -38,23 +41,23 @@ pub(crate) fn node_user(node: &str) -> String {
     format!("{NODE_PREFIX}{node}")
 }
 
-/// Who somebody is, as a certificate says it. Cheap to clone: each request has one.
+/// Who somebody is, as a certificate or a token says it. Cheap to clone: each request has one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The certificate's common name.
+    /// The user's name: a certificate's common name.
     pub user: Arc<str>,
-    /// The certificate's organisations.
+    /// All groups: a certificate's organisations, and `system:authenticated`.
     pub groups: Arc<[String]>,
 }
 
-/// The address of a node's connection, as the server saw it that took the connection.
+/// The address of a client's connection, as the server saw it that took the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin(pub IpAddr);
 
 /// Who asks: what a request proves of its sender.
 #[derive(Clone, Debug)]
 pub struct Who<'a> {
-    /// Known by a client certificate; for a forwarded request, by the word of the other server.
+    /// Known by a certificate or a token; for a forwarded request, by the word of the other server.
     pub identity: Option<&'a Identity>,
     /// Where a node's request came from.
     pub origin: Option<Origin>,
@@ -71,6 +74,17 @@ pub enum What<'a> {
     Objects(Attributes<'a>),
     /// What a request about objects would change.
     Change(Change<'a>),
+    /// What only roles can allow: in a namespace, or in the whole cluster for the empty name.
+    Action(&'a str, Action<'a>),
+    /// A new token of a ServiceAccount, once the request's head is allowed.
+    Token {
+        /// The account.
+        account: &'a Object,
+        /// The object that the token ends with.
+        bound: Option<&'a Object>,
+        /// Who is to accept it; none for the API.
+        audiences: &'a [&'a str],
+    },
     /// A path that leads to no object.
     Path {
         /// The HTTP method.
@@ -87,6 +101,8 @@ pub struct Attributes<'a> {
     pub verb: &'a str,
     /// Of which kind.
     pub kind: Kind,
+    /// The API group that the path names: Events are in two.
+    pub group: &'a str,
     /// Which part of it.
     pub subresource: Option<Subresource>,
     /// In which namespace; `None` for all, and for cluster-scoped kinds.
@@ -108,27 +124,65 @@ pub enum Change<'a> {
     Delete(&'a Object),
 }
 
-const MASTERS: &str = "system:masters";
+/// Administrators, whatever roles there are.
+pub(crate) const MASTERS: &str = "system:masters";
 /// Servers, among themselves.
 const SERVERS: &str = "system:servers";
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
-/// Headers that ask for an answer as somebody else begin like this.
-const IMPERSONATE: &str = "impersonate-";
+/// Everybody who has shown who they are.
+pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 
 impl Identity {
+    /// Somebody who has shown who they are.
+    pub(crate) fn authenticated<'a>(user: &str, groups: impl IntoIterator<Item = &'a str>) -> Self {
+        let groups = groups
+            .into_iter()
+            .filter(|group| *group != AUTHENTICATED)
+            .chain([AUTHENTICATED]);
+        Self {
+            user: user.into(),
+            groups: groups.map(str::to_owned).collect(),
+        }
+    }
+
+    /// Somebody who has not.
+    pub(crate) fn anonymous() -> Self {
+        Self {
+            user: "system:anonymous".into(),
+            groups: ["system:unauthenticated".to_owned()].into(),
+        }
+    }
+
+    /// The same as roles see it.
+    pub(crate) fn subject(&self) -> Subject<'_> {
+        Subject {
+            user: &self.user,
+            groups: &self.groups,
+        }
+    }
+
+    /// Whether roles grant an action. Nodes and servers have their lists, and no role adds to them.
+    fn may(&self, namespace: &str, action: &Action<'_>, state: &State) -> bool {
+        self.is_admin()
+            || (!self.is_in(NODES)
+                && !self.is_server()
+                && state
+                    .policy()
+                    .allows(self.subject(), namespace, action)
+                    .is_some())
+    }
+
     /// Reads the identity of a client certificate that was verified against our CA.
     #[must_use]
     pub fn of_certificate(der: &[u8]) -> Option<Self> {
         let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
         let subject = cert.subject();
-        let user = subject.iter_common_name().next()?.as_str().ok()?.into();
+        let user = subject.iter_common_name().next()?.as_str().ok()?;
         let groups = subject
             .iter_organization()
-            .filter_map(|group| group.as_str().ok())
-            .map(str::to_owned)
-            .collect();
-        Some(Self { user, groups })
+            .filter_map(|group| group.as_str().ok());
+        Some(Self::authenticated(user, groups))
     }
 
     /// A server that speaks for itself.
@@ -178,41 +232,26 @@ impl<'a> Who<'a> {
         }
     }
 
-    /// Finds out who sent a request.
-    ///
-    /// # Errors
-    /// 403 if the request asks for an answer as somebody else.
-    pub fn of(request: &'a Parts, now: Millis) -> Result<Self, Status> {
-        let identity = request.extensions.get::<Identity>();
-        refuse_impersonation(identity, &request.headers)?;
-        Ok(Self {
-            identity,
+    /// Who sent a request.
+    #[must_use]
+    pub fn of(request: &'a Parts, now: Millis) -> Self {
+        let is_ours = request.uri.path().starts_with("/skiff/");
+        Self {
+            identity: request.extensions.get(),
             origin: request.extensions.get().copied(),
-            token: bearer(&request.headers).and_then(Token::parse),
+            token: bearer(&request.headers)
+                .filter(|_| is_ours)
+                .and_then(Token::parse),
             now,
-        })
+        }
     }
-}
-
-/// An answer to the certificate's owner would give whoever stands behind a proxy all that the proxy
-/// may do.
-fn refuse_impersonation(identity: Option<&Identity>, headers: &HeaderMap) -> Result<(), Status> {
-    let names = headers.keys().map(http::HeaderName::as_str);
-    if !names.into_iter().any(|name| name.starts_with(IMPERSONATE)) {
-        return Ok(());
-    }
-    let user = identity.map_or("system:anonymous", |identity| &*identity.user);
-    let why = format!(
-        "User {user:?} cannot impersonate anybody: this server does not support impersonation and \
-         refuses requests with Impersonate- headers (kubectl: --as, --as-group, --as-uid)"
-    );
-    Err(Status::failure(Reason::Forbidden, why))
 }
 
 /// The token that came along.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
-    value.strip_prefix("Bearer ")
+    let (scheme, token) = value.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
 /// Refuses what somebody may not do.
@@ -228,25 +267,28 @@ pub fn authorize(who: &Who<'_>, what: &What<'_>, state: &State) -> Result<(), St
     if identity.is_admin() {
         return Ok(());
     }
-    match *what {
-        What::Objects(asked) => {
-            let node = identity.node();
-            let allowed = node.is_some_and(|node| node::may_ask(node, &asked, state));
-            allowed
-                .then_some(())
-                .ok_or_else(|| forbidden(identity, &asked))
+    let refuse = |key: &Key, why: Option<String>| {
+        why.map_or(Ok(()), |why| {
+            Err(Status::forbidden(key.kind, &key.name, &why))
+        })
+    };
+    match (*what, identity.node()) {
+        (What::Objects(asked), Some(node)) if node::may_ask(node, &asked, state) => Ok(()),
+        (What::Objects(asked), _) => user::demand(identity, asked.place(), &asked.action(), state),
+        (What::Action(namespace, action), _) => user::demand(identity, namespace, &action, state),
+        (What::Change(change), Some(node)) => {
+            refuse(change.key(), node::refusal(node, who.origin, change, state))
         }
-        What::Change(change) => {
-            let why = match identity.node() {
-                Some(node) => node::refusal(node, who.origin, change, state),
-                None => Some(format!("User {:?} cannot change it", identity.user)),
-            };
-            let key = change.key();
-            why.map_or(Ok(()), |why| {
-                Err(Status::forbidden(key.kind, &key.name, &why))
-            })
-        }
-        What::Path { .. } => Ok(()),
+        (What::Change(change), None) => user::change(identity, change, state),
+        (
+            What::Token {
+                account,
+                bound,
+                audiences,
+            },
+            Some(node),
+        ) => refuse(account.key(), node::token_refusal(node, bound, audiences)),
+        (What::Token { .. } | What::Path { .. }, _) => Ok(()),
     }
 }
 
@@ -257,32 +299,27 @@ pub fn unauthorized() -> Status {
 }
 
 impl Change<'_> {
-    fn key(&self) -> &skiff_api::Key {
+    /// The object that changes.
+    pub(crate) fn key(&self) -> &Key {
         match self {
             Self::Create(object) | Self::Update(object, _) | Self::Delete(object) => object.key(),
         }
     }
 }
 
-fn forbidden(who: &Identity, what: &Attributes<'_>) -> Status {
-    let info = what.kind.info();
-    let resource = match what.subresource {
-        Some(part) => format!("{}/{}", info.plural, part.path()),
-        None => info.plural.to_owned(),
-    };
-    let place = match what.namespace {
-        Some(namespace) => format!("in the namespace {namespace:?}"),
-        None => "at the cluster scope".to_owned(),
-    };
-    let why = format!(
-        "User {:?} cannot {} resource {resource:?} in API group {:?} {place}",
-        who.user, what.verb, info.group
-    );
-    match what.name {
-        Some(name) => Status::forbidden(what.kind, name, &why),
-        None => {
-            let message = format!("{} is forbidden: {why}", info.qualified());
-            Status::about(Reason::Forbidden, what.kind, "", message)
+impl<'a> Attributes<'a> {
+    /// The request in the words of roles.
+    pub(crate) fn action(&self) -> Action<'a> {
+        let info = self.kind.info();
+        Action {
+            subresource: self.subresource.map_or("", Subresource::path),
+            ..Action::new(self.verb, self.group, info.plural, self.name)
         }
+    }
+
+    /// The namespace whose bindings count. A Namespace is in itself.
+    fn place(&self) -> &'a str {
+        let itself = self.name.filter(|_| self.kind == Kind::Namespace);
+        self.namespace.or(itself).unwrap_or("")
     }
 }

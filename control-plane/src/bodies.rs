@@ -98,7 +98,7 @@ impl Intake {
     async fn of_stranger(&self, parts: &Parts, body: Body) -> Result<Bytes, Refused> {
         let turn = self.strangers.try_acquire();
         let _turn = turn.map_err(|_| crowded("too many requests to join are under way"))?;
-        let who = Who::of(parts, jiff::Timestamp::now().into())?;
+        let who = Who::of(parts, jiff::Timestamp::now().into());
         let (method, path) = (parts.method.as_str(), parts.uri.path());
         permit(&self.store, &who, &What::Path { method, path }).await?;
         body::read_within(body, STRANGER_BYTES_MAX, STRANGER_WAIT).await

@@ -11,13 +11,13 @@ use serde_json::json;
 use skiff_api::{Key, Kind, Millis};
 use skiff_engine::network::Settings;
 use skiff_engine::pod_security::{self, Level};
-use skiff_engine::{Draft, Outcome, Stamper, State, Write};
+use skiff_engine::{Draft, Outcome, Stamper, State, Write, rbac, service_account};
 use skiff_store::private::write_secret;
 use skiff_store::{ProposeError, Store};
 
 use crate::instance;
-use crate::members::{List, Member};
-use crate::pki::PkiError;
+use crate::members::{List, Member, write_format};
+use crate::pki::{Pki, PkiError};
 use crate::token::{self, Terms, Token, Usage, expiry};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
@@ -90,10 +90,11 @@ pub(crate) fn has_tokens(dir: &Path, ca_hash: &str, state: &State, now: Millis) 
 pub async fn ensure(
     store: &Store,
     dir: &Path,
-    ca_hash: &str,
+    pki: &Pki,
     me: &Member,
     given: &Settings,
 ) -> Result<(), BootstrapError> {
+    let ca_hash = &pki.ca_hash();
     let now = Millis::from(jiff::Timestamp::now());
     let mut stamper = Stamper::new(now, rand::random());
     let state = store.state();
@@ -117,20 +118,35 @@ pub async fn ensure(
         writes.extend(list.replace_by(&members, &mut stamper));
     }
     writes.extend(token::sweep(&state, now));
+    writes.extend(access(&state, pki, &mut stamper));
     propose(store, writes).await
 }
 
-/// Brings the service that stands for the API servers in line with the list of servers; on the
-/// leader.
+/// The built-in roles, and the CAs that pods trust.
+fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
+    let mut writes = rbac::built_in(state, stamper);
+    // While a cluster is upgraded some server may not know roles yet.
+    let written = write_format(&crate::members::of(state));
+    writes.retain(|write| write.format() <= written);
+    writes.extend(service_account::publish_trust(
+        state,
+        &pki.authorities().bundle(),
+        stamper,
+    ));
+    writes
+}
+
+/// Keeps the service that stands for the API servers, the built-in roles and the published CAs; on the leader.
 ///
 /// # Errors
 /// [`BootstrapError::Propose`].
-pub(crate) async fn keep_network(store: &Store, given: &Settings) -> Result<(), BootstrapError> {
+pub(crate) async fn keep(store: &Store, pki: &Pki, given: &Settings) -> Result<(), BootstrapError> {
     let now = Millis::from(jiff::Timestamp::now());
     let mut stamper = Stamper::new(now, rand::random());
     let state = store.state();
     let members = crate::members::of(&state);
-    let writes = network::writes(&state, given, &members, &mut stamper);
+    let mut writes = network::writes(&state, given, &members, &mut stamper);
+    writes.extend(access(&state, pki, &mut stamper));
     propose(store, writes).await
 }
 

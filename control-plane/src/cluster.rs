@@ -25,6 +25,7 @@ mod join;
 mod reconcile;
 mod status;
 mod succession;
+mod users;
 
 pub(crate) use join::{ANNOUNCE, Announcement, JOIN, JoinAnswer, Lacking, TOKENS};
 pub use reconcile::run;
@@ -84,6 +85,7 @@ impl Cluster {
                 get(succession::status).post(succession::change),
             )
             .route("/skiff/v1/cluster/token", post(join::invite))
+            .route("/skiff/v1/users", post(users::add))
             .route(change::REMOVE, post(change::remove))
             .route("/skiff/v1/cluster/promote", post(change::promote))
             .route("/skiff/v1/cluster/transfer", post(change::transfer))
@@ -93,6 +95,11 @@ impl Cluster {
     /// The store of this server.
     pub(crate) fn store(&self) -> &Store {
         &self.0.store
+    }
+
+    /// The keys of this server.
+    pub(crate) fn pki(&self) -> &Arc<Pki> {
+        &self.0.pki
     }
 
     /// Refuses what only the leader can do.

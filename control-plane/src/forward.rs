@@ -14,7 +14,9 @@ use skiff_api::{Reason, Status};
 use skiff_store::Store;
 use tokio::time::Instant;
 
+use crate::audit::Entry;
 use crate::auth::{Identity, Origin};
+use crate::authn::Caller;
 use crate::credentials::KeyHash;
 use crate::handler::Gate;
 use crate::http::body;
@@ -56,8 +58,13 @@ impl Gate for Forwarder {
         if anybody || step(self.role(), forwarded) == Step::Here {
             return Ok((request, ()));
         }
+        let entry = Entry::of(request.extensions());
+        entry.passed_on(true);
         match Box::pin(self.place(request, forwarded)).await {
-            Ok(Placed::Here(request)) => Ok((request, ())),
+            Ok(Placed::Here(request)) => {
+                entry.passed_on(false);
+                Ok((request, ()))
+            }
             Ok(Placed::Answered(response)) => Err(response),
             Err(refused) => Err(reply::status(&refused)),
         }
@@ -218,7 +225,12 @@ fn outcome(
 }
 
 fn to_leader(parts: &Parts, body: &Bytes) -> Result<http::Request<Bytes>, Refused> {
-    let headers = headers::outgoing(&parts.headers, parts.extensions.get::<Identity>());
+    // The leader checks tokens, records and impersonation by its own state.
+    let shown = match parts.extensions.get::<Caller>() {
+        Some(caller) => caller.shown.as_ref(),
+        None => parts.extensions.get(),
+    };
+    let headers = headers::outgoing(&parts.headers, shown);
     let Some(mut headers) = headers else {
         let message = "the name in the client certificate has characters that cannot be forwarded";
         return Err(refuse(Reason::BadRequest, message));

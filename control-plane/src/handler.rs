@@ -26,6 +26,9 @@ pub(crate) trait Gate: Send + Sync + 'static {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<(Request, Self::Held), Response>> + Send;
+
+    /// Sees the head of the answer to a request that has passed.
+    fn answered(_held: Self::Held, _response: &mut Response) {}
 }
 
 impl Handler {
@@ -43,13 +46,17 @@ impl Handler {
     }
 
     /// Puts a gate in front.
-    pub(crate) fn behind(self, gate: impl Gate) -> Self {
+    pub(crate) fn behind<G: Gate>(self, gate: G) -> Self {
         let gate = Arc::new(gate);
         Self::new(move |request| {
             let (gate, handler) = (Arc::clone(&gate), self.clone());
             async move {
                 match gate.pass(request).await {
-                    Ok((request, _held)) => handler.answer(request).await,
+                    Ok((request, held)) => {
+                        let mut response = handler.answer(request).await;
+                        G::answered(held, &mut response);
+                        response
+                    }
                     Err(response) => response,
                 }
             }

@@ -11,7 +11,7 @@
 //! - `about`, `discovery`, `openapi`, `access`: about the API.
 
 mod about;
-mod access;
+pub(crate) mod access;
 mod allocation;
 mod apply;
 pub(crate) mod body;
@@ -22,6 +22,7 @@ mod encode;
 mod fields;
 mod filter;
 mod json;
+mod lapse;
 mod list;
 mod negotiate;
 mod openapi;
@@ -39,6 +40,7 @@ mod request;
 mod socket;
 mod store;
 mod table;
+mod token;
 mod watching;
 
 #[cfg(test)]
@@ -60,13 +62,13 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::auth::{self, Who};
+use crate::authn::Authenticator;
 use crate::nodes::Nodes;
 use crate::webhooks::Webhooks;
 use negotiate::BodyType;
 use pace::Pace;
 use pages::Pages;
 use path::Route;
-use query::Query;
 use reply::{Refused, refuse};
 use request::{Call, Verb};
 use socket::Handshake;
@@ -82,6 +84,8 @@ pub struct Api {
     pub hub: WatchHub,
     /// The way to the agents.
     pub nodes: Nodes,
+    /// Who signs and verifies tokens.
+    authn: Authenticator,
     /// The way to admission webhooks.
     webhooks: Webhooks,
     /// The states that clients are paging through.
@@ -100,8 +104,9 @@ pub struct Api {
 impl Api {
     /// The API of a store.
     #[must_use]
-    pub fn new(store: Store, hub: WatchHub, nodes: Nodes) -> Self {
+    pub(crate) fn new(store: Store, hub: WatchHub, nodes: Nodes, authn: Authenticator) -> Self {
         Self {
+            authn,
             store,
             hub,
             webhooks: Webhooks::new(nodes.clone()),
@@ -117,7 +122,7 @@ impl Api {
     async fn answer(self: Arc<Self>, request: Request) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
         let socket = Handshake::take(&mut parts)?;
-        let who = Who::of(&parts, request::now())?;
+        let who = Who::of(&parts, request::now());
         refuse_yaml_of_nodes(&who, &parts.headers)?;
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
         if !reads {
@@ -130,21 +135,8 @@ impl Api {
         let Route::Objects(target) = route else {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
         };
-        let origin = who.origin;
-        let who = who.identity.cloned().ok_or_else(auth::unauthorized)?;
-        let query = Query::parse(parts.uri.query())?;
-        let verb = Verb::of(&parts.method, &target, &query)?;
-        let call = Call {
-            api: self,
-            verb,
-            target,
-            query,
-            headers: parts.headers,
-            who,
-            origin,
-            warnings: std::sync::Mutex::default(),
-        };
-        call.authorize(call.verb).await?;
+        let talks = parts.extensions.remove();
+        let call = Call::begin(self, target, parts).await?;
         let term = call.api.store.term();
         let answered = if is_heavy(&body) {
             Box::pin(call.api.apart(dispatch(&call, body))).await
@@ -157,10 +149,12 @@ impl Api {
         }
         let mut answer = answered.unwrap_or_else(|status| reply::status(&status));
         reply::warn(answer.headers_mut(), &call.take_warnings());
-        match socket.filter(|_| call.verb == Verb::Watch && answer.status().is_success()) {
-            Some(socket) => Ok(socket.carry(answer)),
-            None => Ok(answer),
+        if let Some(socket) =
+            socket.filter(|_| call.verb == Verb::Watch && answer.status().is_success())
+        {
+            answer = socket.carry(answer);
         }
+        Ok(lapse::end_with_rights(call, talks, answer))
     }
 
     /// Where a path leads. Clients give up a kind that is not found, so the latest state is asked before that is said.
@@ -235,20 +229,21 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
 
 /// The larger futures are boxed: each request would otherwise carry, and copy, room for the largest.
 async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
-    use skiff_api::Subresource::{Binding, Eviction, Log, Resize, Scale, Status};
+    use skiff_api::Subresource::{Approval, Binding, Eviction, Log, Resize, Scale, Status, Token};
     match (call.verb, call.target.subresource) {
-        (Verb::Get, None | Some(Status | Resize)) => read::object(call).await,
+        (Verb::Get, None | Some(Status | Approval | Resize)) => read::object(call).await,
         (Verb::Get, Some(Scale)) => read::scale(call).await,
         (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
         (Verb::List, None) => Box::pin(list::answer(call)).await,
         (Verb::Watch, None) => Box::pin(watching::answer(call)).await,
         (Verb::Create, None) => Box::pin(create::answer(call, body)).await,
+        (Verb::Create, Some(Token)) => Box::pin(token::issue(call, body)).await,
         (Verb::Create, Some(Binding)) => Box::pin(pod::bind(call, body)).await,
         (Verb::Create, Some(Eviction)) => Box::pin(pod::evict(call, body)).await,
-        (Verb::Update, None | Some(Status | Scale | Resize)) => {
+        (Verb::Update, None | Some(Status | Approval | Scale | Resize)) => {
             Box::pin(change::update(call, body)).await
         }
-        (Verb::Patch, None | Some(Status | Scale | Resize)) => {
+        (Verb::Patch, None | Some(Status | Approval | Scale | Resize)) => {
             Box::pin(change::patch(call, body)).await
         }
         (Verb::Delete, None) => Box::pin(remove::object(call, body)).await,

@@ -10,6 +10,8 @@
 //! | [`loops`] | the leader's controllers and scheduler |
 //! | [`nodes`] | the agents' reverse connections and heartbeats |
 //! | [`auth`], [`pki`], [`token`], [`join`], `credentials` | who may do what, certificates, joining, being locked out |
+//! | `authn` | who sends a request: users, ServiceAccounts, OIDC, impersonation |
+//! | `audit` | who has changed what, and who was refused |
 //! | `succession` | one CA takes the place of another |
 //! | [`members`], [`cluster`], [`joining`] | the servers of a cluster: coming, going, having a vote |
 //! | [`network`] | what nodes need to know of the network beside the objects |
@@ -19,7 +21,9 @@
 
 mod acme;
 pub(crate) mod ask;
+mod audit;
 pub mod auth;
+mod authn;
 pub mod backup;
 pub(crate) mod bodies;
 pub mod bootstrap;
@@ -28,6 +32,7 @@ pub(crate) mod credentials;
 pub mod forward;
 pub(crate) mod handler;
 pub mod http;
+mod https;
 pub(crate) mod images;
 pub(crate) mod instance;
 pub mod join;

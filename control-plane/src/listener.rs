@@ -1,6 +1,7 @@
 //! The one port: TLS, then by protocol name the API, an agent's reverse connection, or another
 //! server. Who gets in when it is full is decided by `skiff-door`.
 
+mod bridge;
 mod client;
 mod tls;
 
@@ -53,6 +54,8 @@ pub(crate) struct Served {
     pub(crate) peers: Peers,
     /// Who says which nodes are cut off; without one, none is.
     pub(crate) warden: Option<Warden>,
+    /// Where the pods' bridge is looked up.
+    pub(crate) store: Option<skiff_store::Store>,
 }
 
 /// Accepts connections until `stop` is cancelled, then lets the requests under way finish.
@@ -69,18 +72,29 @@ pub(crate) async fn serve(
     let watching = tokio::spawn(async move { watched.dismiss_silent(PATIENCE).await });
     let _until_the_end = AbortOnDropHandle::new(watching);
     let connections = TaskTracker::new();
-    loop {
-        let (stream, _, place) = tokio::select! {
-            taken = door.accept(&listener) => taken,
-            () = stop.cancelled() => break,
-        };
+    let take = |stream, place| {
         let (shared, stop) = (shared.clone(), stop.clone());
         connections.spawn(async move {
             if let Err(err) = shared.connection(stream, place, stop).await {
                 tracing::debug!(error = %err, "a connection ended");
             }
         });
-    }
+    };
+    let own = async {
+        loop {
+            let (stream, _, place) = door.accept(&listener).await;
+            take(stream, place);
+        }
+    };
+    let of_pods = async {
+        if let (Some(store), Ok(address)) = (&shared.served.store, listener.local_addr())
+            && address.ip().is_loopback()
+        {
+            bridge::accept(store, address.port(), &door, &take).await;
+        }
+    };
+    stop.run_until_cancelled(async { tokio::join!(own, of_pods) })
+        .await;
     connections.close();
     // Each connection has a bound of its own; this one is for what is stuck before that.
     drop(tokio::time::timeout(client::DRAIN_MAX * 2, connections.wait()).await);

@@ -19,9 +19,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::acme;
+use crate::authn::issuer;
 use crate::network::canary::Canaries;
 use crate::network::gateways::Gateways;
 use crate::nodes::Nodes;
+use crate::pki::Pki;
 use crate::webhooks::Webhooks;
 
 mod canary;
@@ -59,7 +61,13 @@ pub struct Heard {
 }
 
 /// Runs the loops whenever this server leads, until `stop`.
-pub async fn run(store: Store, hub: WatchHub, heard: Heard, stop: CancellationToken) {
+pub async fn run(
+    store: Store,
+    hub: WatchHub,
+    heard: Heard,
+    pki: Arc<Pki>,
+    stop: CancellationToken,
+) {
     let attentive = tokio::spawn({
         let nodes = heard.nodes.clone();
         async move { nodes.attend().await }
@@ -75,7 +83,7 @@ pub async fn run(store: Store, hub: WatchHub, heard: Heard, stop: CancellationTo
         }
         tracing::info!("leading: the loops start");
         let term = stop.child_token();
-        let mut loops = start(&store, &hub, &heard, &term);
+        let mut loops = start(&store, &hub, &heard, &pki, &term);
         let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
         tokio::select! {
             biased;
@@ -90,7 +98,13 @@ pub async fn run(store: Store, hub: WatchHub, heard: Heard, stop: CancellationTo
     }
 }
 
-fn start(store: &Store, hub: &WatchHub, heard: &Heard, stop: &CancellationToken) -> JoinSet<()> {
+fn start(
+    store: &Store,
+    hub: &WatchHub,
+    heard: &Heard,
+    pki: &Arc<Pki>,
+    stop: &CancellationToken,
+) -> JoinSet<()> {
     let mut loops = JoinSet::new();
     let mut queues = Vec::new();
     let webhooks = Arc::new(Webhooks::new(heard.nodes.clone()));
@@ -108,7 +122,8 @@ fn start(store: &Store, hub: &WatchHub, heard: &Heard, stop: &CancellationToken)
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
     }
-    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; 6] = [
+    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; 7] = [
+        Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
@@ -222,7 +237,10 @@ fn stamper() -> Stamper {
 }
 
 /// Proposes a loop's writes; a failure is logged here, and the next pass is the retry.
-async fn propose(store: &Store, writes: Vec<Write>) -> Result<Vec<Outcome>, ProposeError> {
+pub(crate) async fn propose(
+    store: &Store,
+    writes: Vec<Write>,
+) -> Result<Vec<Outcome>, ProposeError> {
     told(store.propose(writes).await)
 }
 

@@ -20,7 +20,7 @@ mod clients;
 mod error;
 mod files;
 mod kept;
-mod kubeconfig;
+pub(crate) mod kubeconfig;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -33,9 +33,13 @@ pub use error::PkiError;
 pub use tls::Current;
 pub(crate) use tls::{bundle_tls, joining_tls};
 
+use crate::auth::{MASTERS, node_user};
 use crate::succession::Succession;
 use certificate::{covers, is_fresh, is_issued_by};
 use kept::Kept;
+
+/// The user of `admin.kubeconfig`.
+pub(crate) const ADMIN: &str = "skiff-admin";
 
 /// The keys and certificates of one server.
 pub struct Pki {
@@ -201,7 +205,7 @@ impl Pki {
     /// # Errors
     /// If the request is not a well-formed, self-signed PKCS #10 request.
     pub(crate) fn sign_node(&self, ca: &Ca, csr: &str, node: &str) -> Result<String, PkiError> {
-        ca.sign_node(csr, node, self.node_life)
+        ca.sign_client(csr, &node_user(node), "system:nodes", self.node_life)
     }
 
     /// Writes `admin.kubeconfig` with a client certificate of the group `system:masters`; an
@@ -219,9 +223,11 @@ impl Pki {
         let authorities = self.authorities();
         let signing = authorities.signing();
         let ours = |pem: &str| is_fresh(pem, SystemTime::now()) && is_issued_by(pem, signing);
-        let (cert, key) = files::load_or_make(&self.dir, "admin", ours, || signing.issue_admin())?;
+        let (cert, key) = files::load_or_make(&self.dir, "admin", ours, || {
+            signing.issue_client(ADMIN, MASTERS, ca::SERVER_LIFE)
+        })?;
         let path = dir.join("admin.kubeconfig");
-        let text = kubeconfig::render(server, servers, &authorities.bundle(), &cert, &key);
+        let text = kubeconfig::render(ADMIN, server, servers, &authorities.bundle(), &cert, &key);
         if std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
             return Ok(path);
         }

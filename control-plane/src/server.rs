@@ -7,31 +7,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use skiff_api::Revision;
-use skiff_engine::network::{Range, Settings, SettingsError};
-pub use skiff_engine::pod_security::Level;
 use skiff_store::Store;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::audit::Audit;
 use crate::bootstrap;
 use crate::cluster::{self, Cluster};
-use crate::joining::Invitation;
 use crate::listener;
 use crate::loops::{self, Heard};
 use crate::members::roster::Roster;
 use crate::members::urls;
 use crate::network::applied::Applied;
 use crate::peers::{self, Peers};
-use crate::pki::{self, Pki};
+use crate::pki::Pki;
 use crate::token::Usage;
 use crate::upkeep::Upkeep;
 
+mod config;
 mod error;
 mod opening;
 mod place;
 mod routes;
 
+pub use config::{AuditConfig, Level, OidcConfig, ServerConfig};
 pub use error::ServerError;
 pub(crate) use opening::lock_data_dir;
 pub(crate) use place::host_name;
@@ -40,75 +40,6 @@ pub(crate) use place::host_name;
 const STOP_MAX: Duration = Duration::from_secs(5);
 /// How long another server may take to take the leadership over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-
-/// What a server is told.
-#[derive(Clone, Debug)]
-pub struct ServerConfig {
-    /// Where everything is kept; made if missing.
-    pub data_dir: PathBuf,
-    /// The address to listen on; port 0 takes a free one.
-    pub listen: SocketAddr,
-    /// `HOST:PORT` under which others reach this server; by default the address listened on, or
-    /// this machine's own for 0.0.0.0.
-    pub advertise: Option<String>,
-    /// Its name among the servers; by default the one that it had before, or this machine's.
-    pub name: Option<String>,
-    /// The cluster to join; not looked at once this server is a member of one.
-    pub invitation: Invitation,
-    /// The addresses of pods, for a cluster that is made by this server; by default 10.42.0.0/16, or
-    /// the next range that is not taken.
-    pub pod_cidr: Option<Range>,
-    /// The addresses of services, likewise; by default 10.43.0.0/16 or a later one.
-    pub service_cidr: Option<Range>,
-    /// The file with the key that encrypts the store; by default one in the data directory.
-    pub storage_key: Option<PathBuf>,
-    /// Addresses that this machine uses already: a cluster that is made gets others.
-    pub taken: Vec<Range>,
-    /// How long the certificates of nodes live; by default [`pki::NODE_LIFE`].
-    pub node_life: Duration,
-    /// The level of Pod Security of namespaces without a label. `None` leaves it as it is, which is
-    /// `privileged` in a new cluster.
-    pub pod_security: Option<Level>,
-}
-
-impl ServerConfig {
-    /// A server of its own, with defaults for everything else.
-    #[must_use]
-    pub fn new(data_dir: PathBuf, listen: SocketAddr) -> Self {
-        Self {
-            data_dir,
-            listen,
-            advertise: None,
-            name: None,
-            invitation: Invitation::default(),
-            pod_cidr: None,
-            service_cidr: None,
-            storage_key: None,
-            taken: Vec::new(),
-            node_life: pki::NODE_LIFE,
-            pod_security: None,
-        }
-    }
-
-    /// The network's settings for a new cluster.
-    fn network(&self) -> Result<Settings, SettingsError> {
-        Settings::beside(self.pod_cidr, self.service_cidr, &self.taken)
-    }
-
-    /// Says so if a cluster that there is was made with other ranges than those given now.
-    fn compare_network(&self, found: Option<Settings>) {
-        let Some(found) = found else { return };
-        let ranges = [
-            ("pod-cidr", self.pod_cidr, found.pods),
-            ("service-cidr", self.service_cidr, found.services),
-        ];
-        for (flag, given, found) in ranges {
-            if let Some(given) = given.filter(|given| *given != found) {
-                tracing::warn!(%given, %found, "--{flag} is decided when a cluster is made; ignored");
-            }
-        }
-    }
-}
 
 /// A running server.
 pub struct Server {
@@ -128,6 +59,7 @@ pub struct Server {
     cluster: Cluster,
     peers: Peers,
     applied: Applied,
+    audit: Arc<Audit>,
     stop: CancellationToken,
     tasks: Vec<JoinHandle<()>>,
     _lock: File,
@@ -139,7 +71,7 @@ impl Server {
     /// # Errors
     /// [`ServerError`] by the step that failed; nothing is left running.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
-        let network = config.network().map_err(ServerError::Network)?;
+        let (network, audit, oidc) = config.check()?;
         let dir = config.data_dir.as_path();
         let lock = opening::take_data_dir(dir)?;
         let (listener, address) = opening::listen(config.listen)?;
@@ -147,14 +79,14 @@ impl Server {
         let (record, me) = place::find_place(&config, address).await?;
         let (roster, names) = (Roster::new(&record), place::names(&config, address));
         let pki = Arc::new(Pki::open(dir, &names)?.with_node_life(config.node_life));
-        let (tls, dialling) = (listener::tls_config(&pki)?, peers::tls_config(&pki)?);
-        let dialling = Arc::new(dialling);
+        let tls = listener::tls_config(&pki)?;
+        let dialling = Arc::new(peers::tls_config(&pki)?);
         let from_home = place::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &from_home, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
         let (store, hub) = opening::open_store(&config, &record, &roster, &peers).await?;
         if store.is_leader() {
-            bootstrap::ensure(&store, dir, &pki.ca_hash(), &me, &network).await?;
+            bootstrap::ensure(&store, dir, &pki, &me, &network).await?;
         }
         config.compare_network(bootstrap::network::settings(&store.state()));
         peers.attach(store.clone());
@@ -162,11 +94,11 @@ impl Server {
         let (heard, stop) = (Heard::default(), CancellationToken::new());
         let cluster = Cluster::new(&store, &pki, dialling, &record.founders);
         let applied = Applied::new(store.clone(), heard.nodes.clone(), peers.clone());
-        let served = routes::all(&cluster, &pki, &hub, &heard, &peers, &applied);
+        let access = (Arc::clone(&audit), oidc);
+        let served = routes::all(&cluster, &hub, &heard, &peers, &applied, access);
         let upkeep = Upkeep {
             cluster: cluster.clone(),
             nodes: heard.nodes.clone(),
-            pki,
             roster,
             dir: dir.to_owned(),
             url: from_home,
@@ -175,10 +107,10 @@ impl Server {
             pod_security: config.pod_security,
             founders: record.founders,
         };
-        let serving = listener::serve(listener, tls, served, stop.clone());
+
         let tasks = vec![
-            tokio::spawn(serving),
-            tokio::spawn(loops::run(store.clone(), hub, heard, stop.clone())),
+            tokio::spawn(listener::serve(listener, tls, served, stop.clone())),
+            tokio::spawn(loops::run(store.clone(), hub, heard, pki, stop.clone())),
             tokio::spawn(cluster::run(cluster.clone(), stop.clone())),
             tokio::spawn(upkeep.run(stop.clone())),
         ];
@@ -194,6 +126,7 @@ impl Server {
             cluster,
             peers,
             applied,
+            audit,
             stop,
             tasks,
             _lock: lock,
@@ -224,6 +157,8 @@ impl Server {
         }
         self.store.shutdown().await;
         self.peers.stop().await;
+        let flushing = tokio::task::spawn_blocking(move || self.audit.flush());
+        drop(tokio::time::timeout(STOP_MAX, flushing).await);
     }
 
     /// So that nobody has to wait for an election.

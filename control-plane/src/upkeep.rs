@@ -20,7 +20,6 @@ use crate::members::record::Record;
 use crate::members::roster::Roster;
 use crate::members::{Formats, List, Member, Members, Role, role, urls};
 use crate::nodes::Nodes;
-use crate::pki::Pki;
 
 /// What changes is announced this soon, or a lost wake-up noticed.
 const PACE: Duration = Duration::from_secs(1);
@@ -38,7 +37,6 @@ pub(crate) struct Upkeep {
     pub cluster: Cluster,
     /// The agents, which are told when the CA is replaced.
     pub nodes: Nodes,
-    pub pki: Arc<Pki>,
     pub roster: Roster,
     /// The data directory.
     pub dir: PathBuf,
@@ -137,7 +135,7 @@ impl Upkeep {
 
     /// Writes down who the servers are, where a restart and the client find it.
     fn write_files(&self, memory: &mut Memory) -> Result<(), String> {
-        let step = self.pki.authorities().step();
+        let step = self.cluster.pki().authorities().step();
         let now = (self.roster.revision(), self.roster.members(), step);
         if memory.written.as_ref() == Some(&now) {
             return Ok(());
@@ -163,9 +161,10 @@ impl Upkeep {
     }
 
     fn write_kubeconfig(&self, members: &Members) -> Result<(), String> {
-        let written = self
-            .pki
-            .write_admin_kubeconfig(&self.dir, &self.url, &urls(members));
+        let written =
+            self.cluster
+                .pki()
+                .write_admin_kubeconfig(&self.dir, &self.url, &urls(members));
         written.map(drop).map_err(|err| chain(&err))
     }
 
@@ -197,7 +196,7 @@ impl Upkeep {
     async fn keep_network(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
         let store = self.cluster.store();
         if store.is_leader() {
-            let kept = bootstrap::keep_network(store, &self.network).await;
+            let kept = bootstrap::keep(store, self.cluster.pki(), &self.network).await;
             kept.map_err(|err| chain(&err))?;
             let kept = bootstrap::keep_pod_security(store, self.pod_security).await;
             kept.map_err(|err| chain(&err))?;
@@ -206,7 +205,7 @@ impl Upkeep {
             return Ok(());
         };
         let (dns, ip) = bootstrap::network::names(&settings);
-        let covered = self.pki.cover(dns, ip);
+        let covered = self.cluster.pki().cover(dns, ip);
         if covered.map_err(|err| chain(&err))? {
             tracing::info!(%ip, "the server's certificate is good for the API service");
         }
@@ -242,7 +241,7 @@ impl Upkeep {
 
     /// Replaces what is in the last third of its life, and sweeps what is over.
     async fn renew(&self) -> Result<(), String> {
-        let renewed = self.pki.renew_if_due(SystemTime::now());
+        let renewed = self.cluster.pki().renew_if_due(SystemTime::now());
         if renewed.map_err(|err| chain(&err))? {
             tracing::info!("the server's certificate was renewed");
         }
@@ -256,7 +255,7 @@ impl Upkeep {
     /// Warns of a CA that ends soon.
     fn remind(&self, memory: &mut Memory) {
         let recent = memory.reminded.is_some_and(|at| at.elapsed() < CA_REMINDER);
-        let end = self.pki.authorities().signing().end();
+        let end = self.cluster.pki().authorities().signing().end();
         let Some(end) = end.filter(|end| !recent && end.since(now()) < CA_LEFT) else {
             return;
         };
@@ -275,7 +274,10 @@ impl Upkeep {
         let knows = store.is_leader() || is_caught_up(&store.status());
         let recent = memory.tokens.is_some_and(|at| at.elapsed() < TOKENS_MAX);
         let now = now();
-        if !knows || recent || bootstrap::has_tokens(&self.dir, &self.pki.ca_hash(), state, now) {
+        if !knows
+            || recent
+            || bootstrap::has_tokens(&self.dir, &self.cluster.pki().ca_hash(), state, now)
+        {
             return Ok(());
         }
         memory.tokens = Some(Instant::now());
@@ -296,8 +298,14 @@ impl Upkeep {
 
     /// What only the leader can write.
     async fn ensure(&self) -> Result<(), String> {
-        let (store, hash) = (self.cluster.store(), self.pki.ca_hash());
-        let ensured = bootstrap::ensure(store, &self.dir, &hash, &self.me, &self.network);
+        let store = self.cluster.store();
+        let ensured = bootstrap::ensure(
+            store,
+            &self.dir,
+            self.cluster.pki(),
+            &self.me,
+            &self.network,
+        );
         ensured.await.map_err(|err| chain(&err))
     }
 

@@ -50,12 +50,27 @@ pub struct Patience {
 /// # Errors
 /// Why the address cannot be used.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    bind(address, false)
+}
+
+/// Listens at an address that the machine may get only later.
+///
+/// # Errors
+/// The port is taken.
+pub fn listen_ahead(address: SocketAddr) -> io::Result<TcpListener> {
+    bind(address, true)
+}
+
+fn bind(address: SocketAddr, is_free: bool) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() {
         TcpSocket::new_v4()?
     } else {
         TcpSocket::new_v6()?
     };
     socket.set_reuseaddr(true)?;
+    if is_free {
+        sockopt::set_ip_freebind(&socket, true)?;
+    }
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }

@@ -14,6 +14,6 @@ mod place;
 mod pool;
 
 pub use descriptors::{Share, raise_limit};
-pub use door::{Door, Limits, Patience, listen};
+pub use door::{Door, Limits, Patience, listen, listen_ahead};
 pub use holder::Holder;
 pub use place::{Place, UnderWay};

@@ -97,6 +97,7 @@ impl Place {
         UnderWay {
             door: Arc::clone(&self.door),
             seat: Arc::clone(&self.seat),
+            id: self.id,
         }
     }
 
@@ -136,6 +137,14 @@ impl Drop for Place {
 pub struct UnderWay {
     door: Arc<Inner>,
     seat: Arc<Seat>,
+    id: Id,
+}
+
+impl UnderWay {
+    /// The request has shown who the client is; see [`Place::recognize`].
+    pub fn recognize(&self) {
+        self.door.recognize(self.id);
+    }
 }
 
 impl Drop for UnderWay {

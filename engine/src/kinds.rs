@@ -23,9 +23,12 @@ mod pod;
 mod port;
 mod priority_class;
 mod replica_set;
+mod role;
+mod role_binding;
 mod secret;
 mod service;
 mod service_account;
+mod signing_request;
 mod warnings;
 mod webhooks;
 mod workload;
@@ -42,6 +45,7 @@ use crate::admit::names::{self, Problems};
 
 pub use column::Heading;
 pub use pod::complete as complete_pod;
+pub use signing_request::{CLIENT_SIGNER, has_verdict};
 pub use warnings::warnings;
 
 pub(crate) use definition::CLEANUP;
@@ -119,6 +123,9 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::Deployment => &deployment::RULES,
         Kind::ReplicaSet => &replica_set::RULES,
         Kind::Lease => &lease::RULES,
+        Kind::Role | Kind::ClusterRole => &role::RULES,
+        Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
+        Kind::CertificateSigningRequest => &signing_request::RULES,
         Kind::EndpointSlice => &endpoint_slice::RULES,
         Kind::Ingress => &ingress::RULES,
         Kind::IngressClass => &ingress_class::RULES,

@@ -9,6 +9,7 @@
     reason = "of JSON: a field that is missing reads as null, and is made when it is written"
 )]
 
+mod aggregation;
 mod canary;
 mod certificates;
 mod claim;
@@ -100,7 +101,7 @@ pub struct Controller {
 
 /// Every controller that needs nothing but the state.
 #[must_use]
-pub fn controllers() -> [Controller; 11] {
+pub fn controllers() -> [Controller; 12] {
     [
         deployment::CONTROLLER,
         replica_set::CONTROLLER,
@@ -113,6 +114,7 @@ pub fn controllers() -> [Controller; 11] {
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_mirror::CONTROLLER,
+        aggregation::CONTROLLER,
     ]
 }
 

@@ -1,14 +1,64 @@
-//! What a new pod gets of its ServiceAccount: its pull secrets. Kubernetes' admission plugin
-//! `ServiceAccount`, in its words. They have to be in the pod's spec, since a node may read only the
-//! Secrets that the specs of its pods name.
+//! ServiceAccounts as users, and what a new pod gets of its account. Pull secrets and a refused token are copied
+//! to the pod's spec, since a node gets only what the specs of its pods ask for.
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use skiff_api::identity::ROOT_CA;
+use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object};
 
-use crate::state::State;
+use crate::admit::{entry, fill};
+use crate::{Draft, Stamper, State, Write};
 
 /// The account of pods that name none. Every namespace has it, or is about to get it.
 pub(crate) const DEFAULT: &str = "default";
+
+/// What the user names of accounts begin with.
+pub const USER_PREFIX: &str = "system:serviceaccount:";
+const AUTOMOUNT: &str = "automountServiceAccountToken";
+/// The ConfigMap of `kube-system` from which namespaces get the cluster's CAs. Only administrators can change it.
+pub(crate) const TRUST: &str = "skiff-trust";
+
+/// The user name of an account.
+#[must_use]
+pub fn user(namespace: &str, name: &str) -> String {
+    format!("{USER_PREFIX}{namespace}:{name}")
+}
+
+/// The write that makes these CAs, in PEM, the ones that pods trust.
+pub fn publish_trust(state: &State, bundle: &str, stamper: &mut Stamper) -> Option<Write> {
+    keep_bundle(state, "kube-system", TRUST, bundle, stamper)
+}
+
+/// The write that gives a namespace the published CAs.
+pub(crate) fn copy_trust(state: &State, namespace: &str, stamper: &mut Stamper) -> Option<Write> {
+    let source = state
+        .get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?
+        .to_value();
+    keep_bundle(
+        state,
+        namespace,
+        ROOT_CA,
+        text(&source, "/data/ca.crt"),
+        stamper,
+    )
+}
+
+fn keep_bundle(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    bundle: &str,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let draft = match state.get(&Key::new(Kind::ConfigMap, namespace, name)) {
+        Some(old) => Draft::of(old),
+        None => Draft::new(Kind::ConfigMap, namespace, name, stamper),
+    };
+    if text(&draft.value, "/data/ca.crt") == bundle {
+        return None;
+    }
+    draft.with("data", json!({"ca.crt": bundle})).write()
+}
 
 /// Why a pod cannot be created: it names an account that does not exist. `pod` may be a template.
 pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<String> {
@@ -20,12 +70,15 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<Str
     })
 }
 
-/// Gives a new pod the pull secrets of its account, if it has none of its own.
+/// Gives a new pod the settings of its account, where it has none of its own.
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     let Some(account) = find(state, namespace, name(pod)) else {
         return;
     };
     let account = account.to_value();
+    if account.get(AUTOMOUNT) == Some(&Value::Bool(false)) {
+        fill(entry(pod, "spec"), AUTOMOUNT, false);
+    }
     let secrets = account.get("imagePullSecrets").and_then(Value::as_array);
     let Some(secrets) = secrets.filter(|secrets| !secrets.is_empty()) else {
         return;
@@ -39,7 +92,9 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     }
 }
 
-fn name(pod: &Value) -> &str {
+/// The account that a pod runs as.
+#[must_use]
+pub fn name(pod: &Value) -> &str {
     let name = pod.pointer("/spec/serviceAccountName");
     let name = name.and_then(Value::as_str);
     name.filter(|name| !name.is_empty()).unwrap_or(DEFAULT)

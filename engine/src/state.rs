@@ -10,6 +10,8 @@ use imbl::OrdMap;
 use imbl::OrdSet;
 use skiff_api::{Key, Kind, Object, Revision, Uid, View};
 
+use crate::rbac::Policy;
+
 /// All objects at one revision.
 #[derive(Clone, Debug, Default)]
 pub struct State {
@@ -21,6 +23,7 @@ pub struct State {
     placed: OrdSet<(Arc<str>, Key)>,
     /// The configurations of admission webhooks: every write asks for them.
     webhooks: OrdSet<Key>,
+    policy: Arc<Policy>,
 }
 
 impl State {
@@ -145,6 +148,12 @@ impl State {
         self.webhooks.iter().filter_map(|key| self.objects.get(key))
     }
 
+    /// What the roles and bindings allow.
+    #[must_use]
+    pub fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
     /// Takes the next revision; `apply` calls it once for each successful write.
     pub(crate) fn advance(&mut self) -> Revision {
         self.revision = self.revision.next();
@@ -166,6 +175,9 @@ impl State {
         if let View::Webhooks(_) = object.view() {
             self.webhooks.insert(object.key().clone());
         }
+        if Policy::has(object.kind()) {
+            Arc::make_mut(&mut self.policy).insert(&object);
+        }
         was
     }
 
@@ -185,6 +197,9 @@ impl State {
         }
         if let View::Webhooks(_) = object.view() {
             self.webhooks.remove(object.key());
+        }
+        if Policy::has(object.kind()) {
+            Arc::make_mut(&mut self.policy).remove(object);
         }
     }
 }

@@ -134,8 +134,7 @@ impl Attempt<'_> {
         } else {
             self.namespace
         };
-        let groups = self.groups.iter().map(String::as_str);
-        let groups: Vec<&str> = groups.chain(["system:authenticated"]).collect();
+        let groups = self.groups;
         let part = self.part.map_or("", Subresource::path);
         let mut request = json!({
             "uid": uid, "operation": operation, "name": name, "namespace": namespace,

@@ -73,7 +73,8 @@ fn apply(desired: &mut Desired, event: Event) {
 /// Reads a pod, with what it asks for in vain.
 pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
     match skiff_api::typed::<Pod>(&value) {
-        Ok(pod) => {
+        Ok(mut pod) => {
+            pod.spec.iter_mut().for_each(crate::account::automount);
             let mut pod = DesiredPod::read(pod)?;
             let spec = value.get("spec").unwrap_or(&Value::Null);
             pod.unmet = skiff_api::unmet(spec, "spec");

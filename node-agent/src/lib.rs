@@ -20,6 +20,7 @@
 //! Deciding (`plan`, `report`, the tallies of probes) never waits and reads no clock. Doing never
 //! decides. What exists is never remembered: it is listed.
 
+pub mod account;
 pub mod agent;
 pub mod allowance;
 pub mod blueprint;

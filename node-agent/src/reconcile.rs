@@ -292,6 +292,7 @@ impl Reconciler {
         }
         between.refreshed = Some(Instant::now());
         self.tools.last_read.retain(&desired.pods);
+        self.tools.tokens.retain(&desired.pods);
         let pods = desired
             .pods
             .values()

@@ -7,6 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use skiff_api::Kind;
 
+use crate::account::Terms;
+
 /// An object that holds configuration, in the pod's own namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ref {
@@ -59,13 +61,17 @@ struct Held {
 
 /// The objects that were asked for; those that do not exist are known as such.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Refs(BTreeMap<Ref, Option<Held>>);
+pub struct Refs {
+    objects: BTreeMap<Ref, Option<Held>>,
+    /// The tokens of the pod's ServiceAccount.
+    pub(crate) tokens: BTreeMap<Terms, String>,
+}
 
 impl Refs {
     /// Takes an answer of the servers.
     pub fn insert(&mut self, name: Ref, object: Option<&Value>) {
         let held = object.map(|object| held(name.kind, object));
-        self.0.insert(name, held);
+        self.objects.insert(name, held);
     }
 
     /// An object's `data`; none if it does not exist.
@@ -84,7 +90,7 @@ impl Refs {
 
     fn find(&self, kind: RefKind, name: &str) -> Option<&Held> {
         let name = name.to_owned();
-        self.0.get(&Ref { kind, name })?.as_ref()
+        self.objects.get(&Ref { kind, name })?.as_ref()
     }
 }
 

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Revision, Subresource};
 use skiff_client::{Client, ClientError, DeleteOptions, Patch, Request, WriteOptions};
 
+use crate::account::Terms;
+use crate::pod::DesiredPod;
 use crate::runtime::PodRef;
 
 /// The name under which the agent writes.
@@ -34,6 +36,9 @@ pub trait Servers: Send + Sync + 'static {
     /// Reads an object; none if it does not exist.
     fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>>;
 
+    /// A new token of a pod's ServiceAccount, bound to the pod.
+    fn token<'a>(&'a self, pod: &'a DesiredPod, terms: &'a Terms) -> Answer<'a, String>;
+
     /// Merges a strategic patch into a pod's status. The patch names the pod's uid.
     fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence>;
 
@@ -57,6 +62,30 @@ pub trait Servers: Send + Sync + 'static {
 impl Servers for Client {
     fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>> {
         Box::pin(self.get_opt(key))
+    }
+
+    fn token<'a>(&'a self, pod: &'a DesiredPod, terms: &'a Terms) -> Answer<'a, String> {
+        Box::pin(async move {
+            let (spec, pod) = (pod.spec(), &pod.pod);
+            let account = spec
+                .service_account_name
+                .as_deref()
+                .filter(|name| !name.is_empty());
+            let key = Key::new(
+                Kind::ServiceAccount,
+                &pod.namespace,
+                account.unwrap_or("default"),
+            );
+            let request = json!({"spec": {
+                "audiences": terms.audience.as_slice(),
+                "expirationSeconds": terms.life.as_secs(),
+                "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": pod.name, "uid": pod.uid},
+            }});
+            let issued: Value = self
+                .create_subresource(&key, Subresource::Token, &request, &WriteOptions::default())
+                .await?;
+            Ok(skiff_api::json::text(&issued, "/status/token").to_owned())
+        })
     }
 
     fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence> {

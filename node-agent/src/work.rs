@@ -11,6 +11,7 @@ mod names;
 mod resize;
 mod start;
 mod stop;
+mod tokens;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -21,6 +22,7 @@ use tokio::sync::{Semaphore, watch};
 
 pub use last_read::LastRead;
 pub use names::Names;
+pub use tokens::Tokens;
 
 use crate::allowance::Allowance;
 use crate::chain::Chain;
@@ -50,6 +52,8 @@ pub struct Tools {
     pub servers: Arc<dyn Servers>,
     /// The configuration that was read last.
     pub last_read: LastRead,
+    /// The tokens of the pods' ServiceAccounts.
+    pub tokens: Tokens,
     /// Where volumes live.
     pub volumes: Volumes,
     /// Where news go.
@@ -128,10 +132,11 @@ impl Tools {
         let refs = self
             .fetch(&pod.pod.namespace, crate::volumes::wanted(pod))
             .await;
-        let refs = refs.map_err(|stopped| match stopped {
+        let mut refs = refs.map_err(|stopped| match stopped {
             Stopped::Failed(_, why) => Stopped::Failed(FailureKind::Volume, why),
             other @ (Stopped::Runtime(_) | Stopped::Retry(_)) => other,
         })?;
+        self.add_tokens(pod, &mut refs).await?;
         let space = self.runtime.mount_space().await;
         let space = space.map_err(Stopped::Runtime)?;
         let (volumes, pod, place) = (self.volumes.clone(), Arc::clone(pod), self.place.clone());

@@ -53,6 +53,8 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
         )
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("IMAGE", BUSYBOX)
+        .env("SKIFF_BIN", crate::skiff::binary())
+        .env("BASH_ENV", fixture("functions.sh"))
         .env("HOME", &home)
         .current_dir(&home));
     assert!(said.code != 124, "timed out: {said:?}");

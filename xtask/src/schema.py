@@ -14,6 +14,9 @@ authorization.v1.SelfSubjectRulesReview autoscaling.v1.Scale coordination.v1.Lea
 core.v1.ConfigMap core.v1.Endpoints core.v1.Event core.v1.Namespace core.v1.Node core.v1.Pod core.v1.Secret
 core.v1.Service core.v1.ServiceAccount discovery.v1.EndpointSlice meta.v1.DeleteOptions networking.v1.Ingress
 networking.v1.IngressClass networking.v1.NetworkPolicy policy.v1.Eviction scheduling.v1.PriorityClass
+authentication.v1.TokenRequest authentication.v1.TokenReview authorization.v1.LocalSubjectAccessReview
+authorization.v1.SubjectAccessReview certificates.v1.CertificateSigningRequest
+rbac.v1.ClusterRole rbac.v1.ClusterRoleBinding rbac.v1.Role rbac.v1.RoleBinding
 """.split()
 
 HEADER = """\
@@ -59,7 +62,7 @@ class Package:
         self.named = dict(NAMED.findall(text))
         self.structs = {}
         for found in STRUCT.finditer(text):
-            marks = COMMENTS.search(text, 0, found.start()).group(1)
+            marks = COMMENTS.search(text, text.rfind("\n}", 0, found.start()) + 1, found.start()).group(1)
             self.structs[found.group(1)] = ("+structType=atomic" in marks, found.group(2))
 
     def full(self, name):
@@ -76,14 +79,14 @@ class Types:
             name = f"{path.parent.name}.{path.name}"
             self.packages[name] = Package(name, path)
 
-    def spell(self, package, go):
+    def spell(self, package, go, is_in_map=False):
         """The type `go` as the table has it, and the named type that it is made of."""
         if go in SCALARS:
             return SCALARS[go], None
         if go == "[]byte":
             return "bytes", None
         if inner := re.fullmatch(r"\[\](.*)|map\[[\w.]+\](.*)", go):
-            text, name = self.spell(package, inner[1] or inner[2])
+            text, name = self.spell(package, inner[1] or inner[2], bool(inner[2]))
             return (f"[{text}]" if inner[1] else f"{{{text}}}"), name
         full = package.full(go)
         if special := SPECIAL.get(full) or SPECIAL.get(go):
@@ -92,7 +95,8 @@ class Types:
         named = home.named.get(full.rpartition(".")[2])
         if named is None:
             return full, full
-        if named.startswith("[]"):
+        # As the value of a map, a list can be nothing but a message of its own.
+        if named.startswith("[]") and not is_in_map:
             sys.exit(f"{full}: a named list is a message of its own in protobuf; the table has no word for it")
         return self.spell(home, named)
 

@@ -71,6 +71,16 @@ pub(crate) const SUITES: &[Suite] = &[
         ],
     },
     Suite {
+        name: "access",
+        needs: &[
+            Need::Skiff,
+            Need::Docker,
+            Need::Busybox,
+            Need::Network,
+            Need::Clients,
+        ],
+    },
+    Suite {
         name: "clients",
         needs: &[
             Need::Skiff,

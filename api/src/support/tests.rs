@@ -81,16 +81,6 @@ fn what_a_pod_asks_for_in_vain_is_said() {
         // name, spec, what is said
         ("nothing", json!({}), ""),
         (
-            "a token",
-            json!({"automountServiceAccountToken": true}),
-            "spec.automountServiceAccountToken",
-        ),
-        (
-            "no token",
-            json!({"automountServiceAccountToken": false}),
-            "",
-        ),
-        (
             "what asks for nothing",
             json!({"ephemeralContainers": [], "preemptionPolicy": ""}),
             "",

@@ -13,7 +13,7 @@ use skiff_network::catalog::Cidr;
 use skiff_node_agent::config::RESOLV_CONF;
 use skiff_node_agent::images::Thresholds;
 
-use super::{GatewayArgs, GrantArgs, LogArgs, parse_duration};
+use super::{AccessArgs, GatewayArgs, GrantArgs, LogArgs, parse_duration};
 use skiff_network::routes::Mode;
 
 /// `skiff dev`.
@@ -55,6 +55,9 @@ pub(crate) struct DevArgs {
     /// the next range that this machine does not use]
     #[arg(long, value_name = "CIDR", env = "SKIFF_SERVICE_CIDR")]
     pub service_cidr: Option<Range>,
+    /// Logins and the audit log.
+    #[command(flatten)]
+    pub access: Box<AccessArgs>,
     /// What it logs.
     #[command(flatten)]
     pub log: LogArgs,
@@ -131,6 +134,9 @@ pub(crate) struct ServerArgs {
     /// the whole cluster [default: privileged]
     #[arg(long, value_name = "LEVEL", env = "SKIFF_POD_SECURITY")]
     pub pod_security: Option<Level>,
+    /// Logins and the audit log.
+    #[command(flatten)]
+    pub access: Box<AccessArgs>,
     /// What it logs.
     #[command(flatten)]
     pub log: LogArgs,
@@ -224,7 +230,7 @@ pub(crate) struct DnsArgs {
     pub log: LogArgs,
 }
 
-fn parse_label(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_label(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err(format!("{text:?} is not a label; write KEY=VALUE")),

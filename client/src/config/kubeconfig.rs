@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
+use super::plugin::Plugin;
 use super::{ClientConfig, Server, Token};
 use crate::error::ConfigError;
 use crate::tls::{Identity, Trust};
@@ -73,7 +74,7 @@ struct UserEntry {
     #[serde(rename = "tokenFile")]
     token_file: Option<PathBuf>,
     username: Option<String>,
-    exec: Option<serde_yaml::Value>,
+    exec: Option<Plugin>,
     auth_provider: Option<serde_yaml::Value>,
 }
 
@@ -209,7 +210,6 @@ impl Named<UserEntry> {
     fn identity(&self) -> Result<Option<Identity>, ConfigError> {
         let user = &self.entry;
         let ways = [
-            (user.exec.is_some(), "an exec plugin"),
             (user.auth_provider.is_some(), "an auth-provider"),
             (user.username.is_some(), "a user name and password"),
         ];
@@ -241,7 +241,12 @@ impl Named<UserEntry> {
             return Ok(Some(Token::new(token)));
         }
         let Some(file) = &self.entry.token_file else {
-            return Ok(None);
+            let token = self
+                .entry
+                .exec
+                .as_ref()
+                .map(|plugin| plugin.token(&self.folder));
+            return token.transpose().map_err(ConfigError::Plugin);
         };
         let path = self.folder.join(file);
         let text =

@@ -7,10 +7,10 @@ use skiff_api::{Key, Kind};
 use skiff_engine::{Draft, Stamper, State, Write};
 use skiff_store::Store;
 
-use super::https::Https;
 use super::order::Failure;
 use super::session::{Session, make_key};
 use super::settings::{NAMESPACE, Settings};
+use crate::https::Https;
 
 const NAME: &str = "skiff-acme-account";
 
@@ -19,7 +19,7 @@ const NAME: &str = "skiff-acme-account";
 pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Session, Failure> {
     match known(&store.state(), &terms(settings)) {
         Some((key, account)) => {
-            let https = Https::new(settings.roots.clone())?;
+            let https = Https::new(settings.roots.clone()).map_err(|_| Failure::Tls)?;
             Session::open(https, &settings.directory, &key, Some(account)).await
         }
         None => open_new(store, settings).await,
@@ -28,7 +28,7 @@ pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Session, 
 
 /// Begins to talk to the authority with a new account.
 pub(super) async fn open_new(store: &Store, settings: &Settings) -> Result<Session, Failure> {
-    let https = Https::new(settings.roots.clone())?;
+    let https = Https::new(settings.roots.clone()).map_err(|_| Failure::Tls)?;
     let (directory, contact) = (&settings.directory, settings.contact.as_deref());
     let terms = terms(settings);
     let key = make_key()?;

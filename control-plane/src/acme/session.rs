@@ -12,8 +12,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::https::Https;
 use super::order::Failure;
+use crate::https::{Https, Unanswered};
 
 /// Requests that are sent again because their number was too old.
 const ATTEMPTS: usize = 3;
@@ -65,6 +65,12 @@ pub(super) fn make_key() -> Result<Vec<u8>, Failure> {
     let random = SystemRandom::new();
     let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random);
     Ok(key.map_err(|_| Failure::Tls)?.as_ref().to_vec())
+}
+
+impl From<Unanswered> for Failure {
+    fn from(Unanswered(why): Unanswered) -> Self {
+        Self::Authority(why)
+    }
 }
 
 impl Session {

@@ -2,8 +2,6 @@
 //! administrators write.
 
 use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use skiff_api::{Key, Kind};
 use skiff_engine::State;
 
@@ -91,16 +89,8 @@ impl Settings {
 
 /// A private authority's own, or those that this machine trusts.
 fn roots(own: Option<&str>) -> Result<RootCertStore, Failure> {
-    let certificates = match own {
-        Some(own) => {
-            let all = CertificateDer::pem_slice_iter(own.as_bytes());
-            let all: Result<Vec<_>, _> = all.collect();
-            all.map_err(|_| Failure::Settings("ca.crt is not valid PEM".to_owned()))?
-        }
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
+    let roots = crate::https::roots(own)
+        .ok_or_else(|| Failure::Settings("ca.crt is not valid PEM".to_owned()))?;
     if roots.is_empty() {
         let why = "this server trusts no certificates: install ca-certificates, or set ca.crt";
         return Err(Failure::Settings(why.to_owned()));

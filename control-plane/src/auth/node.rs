@@ -10,9 +10,11 @@ mod own;
 #[cfg(test)]
 mod tests;
 
+use skiff_api::identity::ROOT_CA;
+use skiff_api::json::{at, items, text};
 use skiff_api::{Key, Kind, Object, Subresource};
-use skiff_engine::State;
 use skiff_engine::network::{CONFIG_NAME, CONFIG_NAMESPACE};
+use skiff_engine::{State, service_account};
 
 use super::{Attributes, Change, Origin, gateway};
 use crate::succession;
@@ -32,6 +34,11 @@ pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool 
         },
         (Kind::Pod, Some(Subresource::Status)) => writes && runs_here(node, what, state),
         (Kind::ConfigMap | Kind::Secret, None) => what.verb == "get" && needs(node, what, state),
+        (Kind::ServiceAccount, Some(Subresource::Token)) => {
+            what.verb == "create"
+                && pods_in(node, what, state)
+                    .any(|pod| what.name == Some(service_account::name(&pod.to_value())))
+        }
         // Which event it is, the change tells.
         (Kind::Event, None) => what.verb == "create" || writes,
         (
@@ -77,6 +84,40 @@ pub(super) fn refusal(
     allowed.and(written).err()
 }
 
+/// Why a node may not have a token: it is for one of its pods, and for an audience that the pod asks for.
+pub(super) fn token_refusal(
+    node: &str,
+    bound: Option<&Object>,
+    audiences: &[&str],
+) -> Option<String> {
+    let Some(pod) = bound.filter(|pod| is_on(node, pod)).map(Object::to_value) else {
+        return Some(format!(
+            "node {node:?} gets only tokens that are bound to its own pods"
+        ));
+    };
+    let sources = items(&pod, "/spec/volumes")
+        .iter()
+        .flat_map(|volume| items(volume, "/projected/sources"));
+    let projected = sources.filter_map(|source| source.get("serviceAccountToken"));
+    let usual = (at(&pod, "/spec/automountServiceAccountToken") != false).then_some("");
+    let mut wanted = projected.map(|token| text(token, "/audience")).chain(usual);
+    let is_wanted = wanted
+        .any(|audience| audiences == [audience] || (audience.is_empty() && audiences.is_empty()));
+    (!is_wanted).then(|| "the pod asks for no token with this audience".to_owned())
+}
+
+/// The node's pods in the namespace of a request.
+fn pods_in<'a>(
+    node: &'a str,
+    what: &Attributes<'a>,
+    state: &'a State,
+) -> impl Iterator<Item = &'a Object> {
+    let namespace = what.namespace;
+    state
+        .pods_on(node)
+        .filter(move |pod| namespace == Some(&pod.key().namespace))
+}
+
 /// Whether the pod asked about is bound to the node, or does not exist: then there is nothing to
 /// protect and the agent learns that it is gone.
 fn runs_here(node: &str, what: &Attributes<'_>, state: &State) -> bool {
@@ -96,9 +137,10 @@ fn is_on(node: &str, pod: &Object) -> bool {
 /// Whether the node needs the ConfigMap or Secret: for a pod, for the network or for its gateway.
 fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let (namespace, name) = (what.namespace.unwrap_or(""), what.name.unwrap_or(""));
-    let mut pods = state
-        .pods_on(node)
-        .filter(|pod| pod.key().namespace.as_ref() == namespace);
+    let mut pods = pods_in(node, what, state);
+    if (what.kind, name) == (Kind::ConfigMap, ROOT_CA) {
+        return pods.next().is_some();
+    }
     let mut for_pods = || pods.any(|pod| named::by(&pod.to_value(), what.kind, name));
     if what.kind == Kind::ConfigMap {
         return (namespace, name) == (CONFIG_NAMESPACE, CONFIG_NAME) || for_pods();

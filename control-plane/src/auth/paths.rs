@@ -1,8 +1,10 @@
 //! Who may ask for what is no object: Skiff's own paths under `/skiff/v1/`, and what the API tells of
-//! itself. A path that is not in the table is refused, whoever asks.
+//! itself. One of Skiff's that is not in the table is refused, whoever asks. Roles grant the others only: many
+//! a role for monitoring may read every non-resource URL, and must not get a backup by that.
 
 use skiff_api::{Reason, Status};
 use skiff_engine::State;
+use skiff_engine::rbac::Action;
 
 use super::{Identity, What, Who, gateway, unauthorized};
 use crate::token::Usage;
@@ -14,9 +16,11 @@ pub(super) enum For {
     Everybody,
     /// Whoever shows a join token for this.
     Holder(Usage),
-    /// Whoever has a certificate.
+    /// Whoever has shown who they are.
     Known,
-    /// Administrators.
+    /// Those who are no node. The handler asks their roles.
+    Users,
+    /// Administrators: whoever may do everything with all objects.
     Admins,
     /// Servers, and administrators.
     Servers,
@@ -28,7 +32,7 @@ pub(super) enum For {
     Gateways,
 }
 
-use For::{Admins, Everybody, Gateways, Holder, Known, Members, Nodes, Servers};
+use For::{Admins, Everybody, Gateways, Holder, Known, Members, Nodes, Servers, Users};
 
 /// Method, path, who. A `*` at the end of a path stands for any rest. HEAD counts as GET.
 pub(super) const PATHS: &[(&str, &str, For)] = &[
@@ -76,6 +80,9 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("POST", "/skiff/v1/cluster/transfer", Admins),
     ("GET", "/skiff/v1/network/pods", Nodes),
     ("GET", "/skiff/v1/network/applied", Nodes),
+    ("POST", "/skiff/v1/users", Admins),
+    ("GET", "/skiff/v1/history", Users),
+    ("GET", "/skiff/v1/servers/history", Servers),
     ("POST", "/skiff/v1/images", Admins),
     ("GET", "/skiff/v1/images/needed", Nodes),
     ("GET", "/skiff/v1/network/gateway", Servers),
@@ -100,6 +107,9 @@ pub(super) fn authorize(
         return Ok(());
     }
     let verb = method.to_ascii_lowercase();
+    if !path.starts_with("/skiff/") && identity.may("", &Action::on_path(&verb, path), state) {
+        return Ok(());
+    }
     let why = format!(
         "forbidden: User {:?} cannot {verb} path {path:?}",
         identity.user
@@ -143,11 +153,12 @@ impl For {
             Holder(_) | Admins => false,
             Servers => who.is_server(),
             Nodes => is_node,
+            Users => !is_node,
             Members => who.is_server() || is_node,
             Gateways => who
                 .node()
                 .is_some_and(|node| gateway::is_approved(node, state)),
         };
-        listed || who.is_admin()
+        listed || who.may("", &Action::ANY, state)
     }
 }

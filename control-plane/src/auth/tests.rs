@@ -91,6 +91,7 @@ fn ask(who: &Identity, request: &str) -> Result<(), Status> {
     let what = Attributes {
         verb: words[0],
         kind,
+        group: kind.info().group,
         subresource: (part == "status").then_some(Subresource::Status),
         namespace: (kind != Kind::Node).then_some(namespace),
         name,
@@ -207,22 +208,39 @@ fn a_path_that_is_not_listed_is_refused_whoever_asks() {
 }
 
 #[test]
-fn a_request_as_somebody_else_is_refused() {
-    let cases = [
-        ("impersonate-user", "bob", 403),
-        ("impersonate-group", "team", 403),
-        ("impersonate-uid", "1", 403),
-        ("impersonate-extra-scopes", "x", 403),
-        ("x-impersonate", "bob", 200),
+fn a_node_gets_the_tokens_that_its_pods_ask_for() {
+    let vault =
+        json!([{"projected": {"sources": [{"serviceAccountToken": {"audience": "vault"}}]}}]);
+    let cases: [(Value, &[&str], bool); 6] = [
+        (json!({"nodeName": "n1"}), &[], true),
+        (json!({"nodeName": "n2"}), &[], false),
+        (
+            json!({"nodeName": "n1", "automountServiceAccountToken": false}),
+            &[],
+            false,
+        ),
+        (json!({"nodeName": "n1"}), &["vault"], false),
+        (
+            json!({"nodeName": "n1", "volumes": vault}),
+            &["vault"],
+            true,
+        ),
+        (
+            json!({"nodeName": "n1", "volumes": vault}),
+            &["vault", "bank"],
+            false,
+        ),
     ];
-    for (header, value, expected) in cases {
-        let mut request = http::Request::get("/api/v1/pods").header(header, value);
-        let extensions = request.extensions_mut().unwrap();
-        extensions.insert(of("skiff-admin", MASTERS));
-        let (parts, ()) = request.body(()).unwrap().into_parts();
-        let code = Who::of(&parts, Millis(0)).map_or_else(|refused| refused.code, |_| 200);
-        assert_eq!(code, expected, "{header}");
+    for (spec, audiences, expected) in cases {
+        let pod = json!({"metadata": {"name": "p", "namespace": "d"}, "spec": spec});
+        let pod = Object::new(Kind::Pod, pod, None).unwrap();
+        assert_eq!(
+            node::token_refusal("n1", Some(&pod), audiences).is_none(),
+            expected,
+            "{spec} {audiences:?}"
+        );
     }
+    assert!(node::token_refusal("n1", None, &[]).is_some());
 }
 
 #[test]

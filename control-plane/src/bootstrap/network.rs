@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
-use skiff_engine::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, Settings};
+use skiff_engine::network::{API_SERVICE, CONFIG_NAME, CONFIG_NAMESPACE, Range, Settings};
 use skiff_engine::{Draft, Stamper, State, Write};
 
 use crate::ask::host_of;
@@ -41,7 +41,7 @@ pub(super) fn writes(
         writes.push(given.config_map(stamper).create());
     }
     let settings = known.as_ref().unwrap_or(given);
-    let reached = reached(members);
+    let reached = reached(members, || bridge_address(state, settings));
     let first = reached.keys().next().copied().unwrap_or(SERVER_PORT);
     if state.get(&key(Kind::Service)).is_none() {
         writes.push(service(settings, first, stamper).create());
@@ -67,12 +67,26 @@ pub(crate) fn names(settings: &Settings) -> (Vec<String>, IpAddr) {
     (dns, settings.api_address().into())
 }
 
+/// Where pods reach a server on the loopback. All of its nodes are on its machine, which has the first address of each
+/// node's range.
+pub(crate) fn bridge_address(state: &State, settings: &Settings) -> Ipv4Addr {
+    let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
+    let ranges = nodes
+        .filter_map(|node| Some((!node.ready, node.pod_cidr.as_ref()?.parse::<Range>().ok()?)));
+    let firsts = ranges
+        .filter(|(_, range)| settings.pods.covers(*range))
+        .map(|(is_away, range)| (is_away, range.nth(1)));
+    firsts
+        .min()
+        .map_or(settings.pods.nth(1), |(_, address)| address)
+}
+
 fn key(kind: Kind) -> Key {
     Key::new(kind, API_SERVICE.0, API_SERVICE.1)
 }
 
-/// The addresses at which pods can reach servers, by port: no names, and not this machine's own.
-fn reached(members: &Members) -> BTreeMap<u16, Vec<Ipv4Addr>> {
+/// The addresses at which pods can reach servers, by port: no names.
+fn reached(members: &Members, bridge: impl Fn() -> Ipv4Addr) -> BTreeMap<u16, Vec<Ipv4Addr>> {
     let mut found: BTreeMap<u16, Vec<Ipv4Addr>> = BTreeMap::new();
     for member in members.values() {
         let port = member
@@ -82,7 +96,8 @@ fn reached(members: &Members) -> BTreeMap<u16, Vec<Ipv4Addr>> {
         let (Ok(ip), Some(Ok(port))) = (host_of(&member.address).parse::<Ipv4Addr>(), port) else {
             continue;
         };
-        if !ip.is_loopback() && !ip.is_unspecified() {
+        let ip = if ip.is_loopback() { bridge() } else { ip };
+        if !ip.is_unspecified() {
             found.entry(port).or_default().push(ip);
         }
     }
@@ -256,7 +271,7 @@ mod tests {
             (
                 "alone, on this machine",
                 &["127.0.0.1:6443"],
-                &["kubernetes:6443"],
+                &["kubernetes:6443 10.42.0.1"],
             ),
             (
                 "three of them",

@@ -11,7 +11,7 @@ use crate::credentials::KeyHash;
 const FORWARDED: HeaderName = HeaderName::from_static("skiff-forwarded");
 /// The client's name.
 const USER: HeaderName = HeaderName::from_static("skiff-user");
-/// Where the client's connection came from, if that matters.
+/// Where the client's connection came from.
 const ORIGIN: HeaderName = HeaderName::from_static("skiff-origin");
 /// One of the client's groups.
 const GROUP: HeaderName = HeaderName::from_static("skiff-group");
@@ -57,7 +57,7 @@ pub(crate) fn outgoing(sent: &HeaderMap, client: Option<&Identity>) -> Option<He
     Some(headers)
 }
 
-/// Adds where a node's request came from.
+/// Adds where a request came from.
 pub(super) fn add_origin(headers: &mut HeaderMap, Origin(address): Origin) {
     if let Ok(value) = HeaderValue::from_str(&address.to_string()) {
         headers.insert(ORIGIN, value);

@@ -7,11 +7,13 @@ use axum::response::Response;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use skiff_engine::State;
+use skiff_engine::rbac::Action;
 use tokio::time::Instant;
 
 use super::path::Route;
 use super::reply::{self, Refused};
 use super::{Api, access, discovery, not_allowed, not_found, openapi};
+use crate::audit::Entry;
 use crate::auth::{What, Who, permit};
 
 /// How long an answer to "are you ready" is good for others who ask.
@@ -35,9 +37,9 @@ impl Api {
             .strip_suffix('/')
             .filter(|rest| !rest.is_empty())
             .unwrap_or(path);
-        let is_review = matches!(route, Route::Review(_));
-        let method = if is_review { "POST" } else { "GET" };
-        permit(&self.store, who, &What::Path { method, path }).await?;
+        let is_review = matches!(route, Route::Review(..));
+        self.permit_about(route, who, path).await?;
+        Entry::of(&parts.extensions).allowed();
         let fits = match parts.method {
             Method::GET | Method::HEAD => !is_review,
             Method::POST => is_review,
@@ -47,13 +49,37 @@ impl Api {
             _ if !fits => Err(not_allowed()),
             (Route::Health, _) => Ok(self.health(path).await),
             (Route::Version, _) => Ok(discovery::version()),
-            (Route::Review(asked), Some(who)) => {
-                access::review(self, who, *asked, &parts.headers, body).await
+            (Route::Review(asked, namespace), Some(who)) => {
+                access::review(self, who, (*asked, namespace), parts, body).await
             }
             (route, _) => {
                 describe(route, &parts.headers, &self.read().await?).ok_or_else(not_found)
             }
         }
+    }
+
+    async fn permit_about(&self, route: &Route, who: &Who<'_>, path: &str) -> Result<(), Refused> {
+        let Route::Review(asked, namespace) = route else {
+            return permit(
+                &self.store,
+                who,
+                &What::Path {
+                    method: "GET",
+                    path,
+                },
+            )
+            .await;
+        };
+        let (group, plural) = (asked.group(), asked.plural());
+        let path = format!("/apis/{group}/v1/{plural}");
+        let what = match asked.is_own() {
+            true => What::Path {
+                method: "POST",
+                path: &path,
+            },
+            false => What::Action(namespace, Action::new("create", group, &plural, None)),
+        };
+        permit(&self.store, who, &what).await
     }
 
     /// Ready means that reads and writes would be answered; alive, that anything is.
@@ -93,6 +119,6 @@ fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<R
         Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
         Route::OpenApiV3 => Some(openapi::root(state)),
         Route::OpenApiV3Of(version) => openapi::document(version, state),
-        Route::Version | Route::Health | Route::Review(_) | Route::Objects(_) => None,
+        Route::Version | Route::Health | Route::Review(..) | Route::Objects(_) => None,
     }
 }

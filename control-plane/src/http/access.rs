@@ -1,21 +1,26 @@
-//! Reviews: what somebody asks about their own rights, and is answered without anything being stored. What
-//! `kubectl auth can-i`, `auth whoami` and some tools ask first.
+//! Reviews: questions about rights and identities that are answered without anything being stored.
+//! `kubectl auth can-i` and `auth whoami` ask them, and programs that let the cluster judge their own clients.
+
+use std::collections::BTreeSet;
 
 use axum::body::Body;
 use axum::response::Response;
+use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use skiff_api::{Reason, Resource, Scope, Status, Subresource};
+use skiff_api::json::{text, texts};
+use skiff_api::{Reason, Scope, Status, schema};
+use skiff_engine::State;
+use skiff_engine::rbac::{Action, Grant, Rule};
 
-use super::Api;
-use super::body;
-use super::create;
 use super::json::{at, set};
 use super::reply::{self, Refused, refuse};
-use super::request::now;
+use super::request::{now, user_info};
+use super::{Api, body, create, is_heavy};
 use crate::auth::{Attributes, Identity, What, Who, authorize};
+use crate::authn::account::AUDIENCES;
 
-/// A question about oneself.
+/// A kind of question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Review {
     /// May I do this?
@@ -24,25 +29,40 @@ pub(crate) enum Review {
     Rules,
     /// Who am I?
     Subject,
+    /// May somebody do this?
+    OthersAccess,
+    /// May somebody do this in my namespace?
+    LocalAccess,
+    /// Whose token is this?
+    Token,
 }
 
 impl Review {
-    pub(crate) const ALL: [Self; 3] = [Self::Access, Self::Rules, Self::Subject];
+    pub(crate) const ALL: [Self; 6] = [
+        Self::Access,
+        Self::Rules,
+        Self::Subject,
+        Self::OthersAccess,
+        Self::LocalAccess,
+        Self::Token,
+    ];
 
     /// The review that a path asks for.
     pub(super) fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
         let is_it = |review: &Self| review.group() == group && review.plural() == plural;
-        Self::ALL
-            .into_iter()
-            .find(is_it)
-            .filter(|_| version == "v1")
+        // kubectl 1.27 knows `auth whoami` in no later version.
+        let is_served =
+            |review: &Self| version == "v1" || (*review, version) == (Self::Subject, "v1beta1");
+        Self::ALL.into_iter().find(is_it).filter(is_served)
     }
 
     /// The API group.
-    pub(super) const fn group(self) -> &'static str {
+    pub(crate) const fn group(self) -> &'static str {
         match self {
-            Self::Access | Self::Rules => "authorization.k8s.io",
-            Self::Subject => "authentication.k8s.io",
+            Self::Access | Self::Rules | Self::OthersAccess | Self::LocalAccess => {
+                "authorization.k8s.io"
+            }
+            Self::Subject | Self::Token => "authentication.k8s.io",
         }
     }
 
@@ -52,11 +72,14 @@ impl Review {
             Self::Access => "SelfSubjectAccessReview",
             Self::Rules => "SelfSubjectRulesReview",
             Self::Subject => "SelfSubjectReview",
+            Self::OthersAccess => "SubjectAccessReview",
+            Self::LocalAccess => "LocalSubjectAccessReview",
+            Self::Token => "TokenReview",
         }
     }
 
     /// The name of its kind in paths.
-    pub(super) fn plural(self) -> String {
+    pub(crate) fn plural(self) -> String {
         format!("{}s", self.singular())
     }
 
@@ -64,110 +87,224 @@ impl Review {
     pub(super) fn singular(self) -> String {
         self.kind().to_ascii_lowercase()
     }
+
+    /// Whether its path has a namespace.
+    pub(crate) fn scope(self) -> Scope {
+        if self == Self::LocalAccess {
+            Scope::Namespaced
+        } else {
+            Scope::Cluster
+        }
+    }
+
+    /// Whether it is about the one who asks. Those need no role.
+    pub(crate) const fn is_own(self) -> bool {
+        matches!(self, Self::Access | Self::Rules | Self::Subject)
+    }
 }
 
-/// Answers the review in the body.
+/// Reads a small body of a type that is not stored.
 ///
 /// # Errors
-/// 400, 413 or 415 if the body can't be read.
+/// 400, 413 or 415 if it can't be read.
+pub(super) async fn question(
+    api_version: &str,
+    kind: &str,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Value, Refused> {
+    if is_heavy(&body) {
+        return Err(refuse(
+            Reason::RequestEntityTooLarge,
+            format!("the {kind} is too large"),
+        ));
+    }
+    let mut value = body::object(headers, body).await?;
+    if value.is_null() {
+        return Err(create::empty());
+    }
+    if let Some(Err(wrong)) = schema::of(api_version, kind).map(|of| of.conform(&mut value)) {
+        return Err(refuse(Reason::BadRequest, wrong.to_string()));
+    }
+    set(&mut value, "kind", kind);
+    set(&mut value, "apiVersion", api_version);
+    Ok(value)
+}
+
+/// Answers the review in the body. `namespace` is the path's, if it has one.
+///
+/// # Errors
+/// 400, 413, 415 or 422 if the body is no such question.
 pub(super) async fn review(
     api: &Api,
     who: &Identity,
-    asked: Review,
-    headers: &HeaderMap,
+    (asked, namespace): (Review, &str),
+    parts: &Parts,
     body: Body,
 ) -> Result<Response, Refused> {
-    let mut review = match asked {
-        Review::Access | Review::Rules => body::object(headers, body).await?,
+    let version = if parts.uri.path().contains("/v1beta1/self") {
+        "v1beta1"
+    } else {
+        "v1"
+    };
+    let version = format!("{}/{version}", asked.group());
+    let mut review = match asked == Review::Subject {
         // The question has no fields.
-        Review::Subject => json!({"metadata": {"creationTimestamp": now().rfc3339()}}),
+        true => {
+            json!({"apiVersion": version, "kind": asked.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
+        }
+        false => question(&version, asked.kind(), &parts.headers, body).await?,
     };
-    if review.is_null() {
-        return Err(create::empty());
-    }
+    let (spec, state) = (at(&review, "/spec"), api.read().await?);
     let status = match asked {
-        Review::Access => match decide(api, who, at(&review, "/spec")) {
-            Ok(()) => json!({"allowed": true}),
-            Err(why) => json!({"allowed": false, "reason": why.message}),
-        },
-        Review::Rules => rules(who),
-        Review::Subject => user(who),
+        Review::Access => access(who, spec, &state)?,
+        Review::Rules => rules(who, text(spec, "/namespace"), &state),
+        Review::Subject => json!({"userInfo": user_info(who, parts.extensions.get())}),
+        Review::LocalAccess if text(spec, "/resourceAttributes/namespace") != namespace => {
+            return Err(refuse(
+                Reason::BadRequest,
+                format!("spec.resourceAttributes.namespace must match namespace: {namespace}"),
+            ));
+        }
+        Review::OthersAccess | Review::LocalAccess => {
+            let groups = texts(spec, "/groups").map(str::to_owned).collect();
+            access(
+                &Identity {
+                    user: text(spec, "/user").into(),
+                    groups,
+                },
+                spec,
+                &state,
+            )?
+        }
+        Review::Token => token(api, spec).await?,
     };
-    set(&mut review, "kind", asked.kind());
-    set(&mut review, "apiVersion", format!("{}/v1", asked.group()));
     set(&mut review, "status", status);
     Ok(reply::value(StatusCode::CREATED, &review))
 }
 
-/// What somebody may do. The rights of a node depend on each object, and are no list of rules.
-fn rules(who: &Identity) -> Value {
-    if who.is_admin() {
-        return json!({
-            "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}],
-            "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
-            "incomplete": false,
-        });
+async fn token(api: &Api, spec: &Value) -> Result<Value, Refused> {
+    let mut audiences: Vec<&str> = texts(spec, "/audiences").collect();
+    if audiences.is_empty() {
+        audiences.extend(AUDIENCES);
     }
-    json!({
-        "resourceRules": [],
-        "nonResourceRules": [],
-        "incomplete": true,
-        "evaluationError": "node authorizer does not support user rule resolution",
+    match api.authn.verify(text(spec, "/token"), &audiences).await {
+        Ok((found, audiences)) => {
+            Ok(json!({"authenticated": true, "user": found.user_info(), "audiences": audiences}))
+        }
+        Err(why) if why.is(Reason::Unauthorized) => {
+            Ok(json!({"authenticated": false, "user": {}, "error": why.message}))
+        }
+        Err(trouble) => Err(trouble),
+    }
+}
+
+/// What somebody may do. The rights of a node depend on each object, and are no list of rules.
+fn rules(who: &Identity, namespace: &str, state: &State) -> Value {
+    let is_node = who.node().is_some();
+    let all = state
+        .policy()
+        .rules(who.subject(), namespace)
+        .filter(|_| !is_node);
+    let (objects, paths): (BTreeSet<&Rule>, BTreeSet<&Rule>) =
+        all.partition(|rule| rule.non_resource_urls.is_empty());
+    let error = match is_node {
+        true => Some("node authorizer does not support user rule resolution".to_owned()),
+        false => state.policy().missing_role(who.subject(), namespace),
+    };
+    json!({"resourceRules": objects, "nonResourceRules": paths, "incomplete": is_node, "evaluationError": error.unwrap_or_default()})
+}
+
+/// The answer of [`authorize`] to a question in words.
+fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused> {
+    let (namespace, action) = match (
+        spec.get("resourceAttributes"),
+        spec.get("nonResourceAttributes"),
+    ) {
+        (None, Some(asked)) => (
+            "",
+            Action::on_path(text(asked, "/verb"), text(asked, "/path")),
+        ),
+        (Some(asked), None) => {
+            let [namespace, verb, group, resource, subresource, name] = [
+                "/namespace",
+                "/verb",
+                "/group",
+                "/resource",
+                "/subresource",
+                "/name",
+            ]
+            .map(|field| text(asked, field));
+            let name = Some(name).filter(|name| !name.is_empty());
+            (
+                namespace,
+                Action {
+                    subresource,
+                    ..Action::new(verb, group, resource, name)
+                },
+            )
+        }
+        _ => {
+            return Err(refuse(
+                Reason::Invalid,
+                "exactly one of nonResourceAttributes or resourceAttributes must be specified",
+            ));
+        }
+    };
+    let grant = state.policy().allows(who.subject(), namespace, &action);
+    Ok(match (decide(who, namespace, action, state), grant) {
+        (Ok(()), Some(Grant { binding, role })) => {
+            let why = format!(
+                "RBAC: allowed by {} {:?} of {} {:?}",
+                binding.kind, binding.name, role.kind, role.name
+            );
+            json!({"allowed": true, "reason": why})
+        }
+        (Ok(()), None) => json!({"allowed": true}),
+        // kubectl prints a reason behind its `no`, and scripts compare that word.
+        (Err(_), _) => match state.policy().missing_role(who.subject(), namespace) {
+            Some(role) => json!({"allowed": false, "reason": format!("RBAC: {role}")}),
+            None => json!({"allowed": false}),
+        },
     })
 }
 
-fn user(who: &Identity) -> Value {
-    let groups = who.groups.iter().map(String::as_str);
-    let groups: Vec<&str> = groups.chain(["system:authenticated"]).collect();
-    json!({"userInfo": {"username": who.user, "groups": groups}})
-}
-
-fn decide(api: &Api, who: &Identity, spec: &Value) -> Result<(), Box<Status>> {
-    if who.is_admin() {
-        return Ok(());
-    }
-    let (who, state) = (Who::known(who), api.store.state());
-    let text = |pointer| at(spec, pointer).as_str();
-    if let Some(path) = text("/nonResourceAttributes/path") {
-        let verb = text("/nonResourceAttributes/verb").unwrap_or("");
-        let method = verb.to_ascii_uppercase();
-        let what = What::Path {
+fn decide(
+    who: &Identity,
+    namespace: &str,
+    action: Action<'_>,
+    state: &State,
+) -> Result<(), Status> {
+    let served = || {
+        let of = state
+            .resources()
+            .find(|of| (of.group(), of.kind().info().plural) == (action.group, action.resource))?;
+        let subresource = of
+            .subresources()
+            .iter()
+            .copied()
+            .find(|part| part.path() == action.subresource);
+        (subresource.is_some() || action.subresource.is_empty()).then_some(What::Objects(
+            Attributes {
+                verb: action.verb,
+                kind: of.kind(),
+                group: action.group,
+                subresource,
+                namespace: Some(namespace)
+                    .filter(|name| !name.is_empty() && of.kind().info().scope == Scope::Namespaced),
+                name: action.name,
+                node_selector: None,
+            },
+        ))
+    };
+    let method = action.verb.to_ascii_uppercase();
+    let what = match action.path {
+        // Other paths may be those of the program that asks: only roles speak for them.
+        Some(path) if path.starts_with("/skiff/") || who.node().is_some() => What::Path {
             method: &method,
             path,
-        };
-        return Ok(authorize(&who, &what, &state)?);
-    }
-    let asked = &spec["resourceAttributes"];
-    let text = |field: &str| asked[field].as_str().filter(|text| !text.is_empty());
-    let unknown = || {
-        refuse(
-            Reason::Forbidden,
-            "this is not served, and nobody else decides it",
-        )
+        },
+        Some(_) | None => served().unwrap_or(What::Action(namespace, action)),
     };
-    let (group, resource) = (text("group").unwrap_or(""), text("resource").unwrap_or(""));
-    let of = state.resources().find(|of| {
-        let info = of.kind().info();
-        (info.group, info.plural) == (group, resource)
-    });
-    let of = of.ok_or_else(unknown)?;
-    let kind = of.kind();
-    let subresource = match text("subresource") {
-        None => None,
-        Some(path) => Some(part(&of, path).ok_or_else(unknown)?),
-    };
-    let what = Attributes {
-        verb: text("verb").unwrap_or(""),
-        kind,
-        subresource,
-        namespace: text("namespace").filter(|_| kind.info().scope == Scope::Namespaced),
-        name: text("name"),
-        node_selector: None,
-    };
-    Ok(authorize(&who, &What::Objects(what), &state)?)
-}
-
-fn part(of: &Resource, path: &str) -> Option<Subresource> {
-    let parts = of.subresources();
-    parts.iter().copied().find(|part| part.path() == path)
+    authorize(&Who::known(who), &what, state)
 }

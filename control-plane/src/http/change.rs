@@ -90,7 +90,9 @@ fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
     let (of, validation) = (&call.target.of, FieldValidation::parse(&call.query)?);
     call.warn(match call.target.subresource {
         Some(Subresource::Scale) => Vec::new(),
-        Some(Subresource::Status) => body::check_part(of, value, validation)?,
+        Some(Subresource::Status | Subresource::Approval) => {
+            body::check_part(of, value, validation)?
+        }
         Some(_) | None => body::check(of, value, validation)?,
     });
     Ok(())

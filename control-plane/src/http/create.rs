@@ -88,6 +88,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     if let Some(review) = &review {
         call.warn(review.mutate(&Value::Null, &mut value).await?);
     }
+    name_requestor(call, &mut value);
     call.warn(kinds::warnings(kind, &value));
     let is_named = !json::name(&value).is_empty();
     let tries = if is_named && review.is_none() {
@@ -131,6 +132,17 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     }
     let key = Key::new(kind, namespace, &name);
     Err(not_created(call, &key, review.is_some()))
+}
+
+/// Who has asked for a certificate is for the server to say.
+fn name_requestor(call: &Call, value: &mut Value) {
+    if call.target.kind() == Kind::CertificateSigningRequest
+        && let Some(Value::Object(spec)) = value.get_mut("spec")
+        && let Value::Object(user) = call.user_info()
+    {
+        spec.retain(|field, _| field != "uid" && field != "extra");
+        spec.extend(user);
+    }
 }
 
 /// Why a write has failed: the name is taken, the namespace has changed during a review, or the kind's definition is

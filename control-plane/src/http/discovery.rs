@@ -238,7 +238,7 @@ impl Group {
                 json!({
                     "resource": review.plural(),
                     "responseKind": {"group": self.name, "version": "v1", "kind": review.kind()},
-                    "scope": "Cluster",
+                    "scope": review.scope().word(),
                     "singularResource": review.singular(),
                     "verbs": ["create"],
                 })
@@ -306,11 +306,11 @@ fn subresource(of: &Resource, part: Subresource) -> Value {
 
 const fn subresource_verbs(part: Subresource) -> &'static [&'static str] {
     match part {
-        Subresource::Status | Subresource::Scale | Subresource::Resize => {
+        Subresource::Status | Subresource::Approval | Subresource::Scale | Subresource::Resize => {
             &["get", "patch", "update"]
         }
         Subresource::Log => &["get"],
-        Subresource::Eviction | Subresource::Binding => &["create"],
+        Subresource::Eviction | Subresource::Token | Subresource::Binding => &["create"],
     }
 }
 
@@ -318,7 +318,7 @@ fn review(review: Review) -> Value {
     json!({
         "name": review.plural(),
         "singularName": review.singular(),
-        "namespaced": false,
+        "namespaced": review.scope() == Scope::Namespaced,
         "kind": review.kind(),
         "verbs": ["create"],
     })

@@ -31,8 +31,8 @@ pub(crate) enum Route {
     OpenApiV3,
     /// `/openapi/v3/apis/apps/v1`.
     OpenApiV3Of(GroupVersion),
-    /// A question about one's own rights.
-    Review(Review),
+    /// A question about rights, and the namespace of a local one.
+    Review(Review, String),
     /// Objects of a kind.
     Objects(Target),
 }
@@ -101,14 +101,17 @@ impl Route {
             }
             ["api", version, rest @ ..] => Self::resource("", version, rest, find),
             ["apis", group, version, rest @ ..] => {
-                let review = match rest {
-                    [plural] => Review::by_path(group, version, plural),
-                    _ => None,
+                let (plural, namespace) = match rest {
+                    [plural] => (*plural, ""),
+                    ["namespaces", namespace, plural] => (*plural, *namespace),
+                    _ => ("", ""),
                 };
-                review.map_or_else(
-                    || Self::resource(group, version, rest, find),
-                    |of| Some(Self::Review(of)),
-                )
+                match Review::by_path(group, version, plural) {
+                    Some(of) if namespace.is_empty() == (of.scope() == Scope::Cluster) => {
+                        Some(Self::Review(of, namespace.to_owned()))
+                    }
+                    Some(_) | None => Self::resource(group, version, rest, find),
+                }
             }
             _ => None,
         }
@@ -219,7 +222,7 @@ mod tests {
             ("/apis/apps", "Group(\"apps\")"),
             (
                 "/apis/authentication.k8s.io/v1/selfsubjectreviews",
-                "Review(Subject)",
+                r#"Review(Subject, "")"#,
             ),
             (
                 "/apis/authentication.k8s.io/v1beta1/selfsubjectreviews",

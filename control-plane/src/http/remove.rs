@@ -15,7 +15,7 @@ use super::filter::Filter;
 use super::list::{Go, Objects};
 use super::read::written;
 use super::reply::{self, Refused};
-use super::request::{Call, dry_run};
+use super::request::Call;
 use crate::auth::Change;
 
 /// How often a deletion is tried again when somebody else wrote in between.
@@ -203,7 +203,7 @@ impl Wish {
             .into_iter()
             .flatten()
             .filter_map(Value::as_str);
-        let dry_run = dry_run(call.query.all("dryRun").chain(listed))?;
+        let dry_run = call.dry_run_or(listed)?;
         Ok(Self {
             options: DeleteOptions::parse(options)?,
             dry_run,

@@ -75,6 +75,11 @@ pub(crate) fn value(code: StatusCode, value: &impl Serialize) -> Response {
 pub(crate) fn status(status: &Status) -> Response {
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = json(code, serde_json::to_vec(status).unwrap_or_default());
+    if matches!(status.code, 401 | 403) {
+        response
+            .extensions_mut()
+            .insert(crate::audit::Denial(status.message.clone()));
+    }
     let retry = status
         .details
         .as_ref()

@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use http::request::Parts;
 use http::{HeaderMap, Method};
 use skiff_api::{FieldSelector, Key, Kind, Millis, Resource, Subresource};
 use skiff_engine::ownership::Writer;
+use skiff_engine::rbac::Action;
 use skiff_engine::webhook::{Attempt, Operation};
 use skiff_engine::{State, admit};
 
@@ -15,7 +17,11 @@ use super::query::Query;
 use super::reply::Refused;
 use super::store::stamp;
 use super::{Api, not_allowed, not_found};
-use crate::auth::{Attributes, Change, Identity, Origin, What, Who, authorize, permit};
+use crate::audit::{About, DRY_RUN, Entry};
+use crate::auth::{
+    Attributes, Change, Identity, Origin, What, Who, authorize, permit, unauthorized,
+};
+use crate::authn::{Caller, Credential};
 use crate::webhooks::Review;
 
 /// Warnings in one answer; each is a header, and clients bound the number of those.
@@ -43,7 +49,12 @@ impl Verb {
         let named = target.name.is_some();
         let is_written = matches!(
             target.subresource,
-            None | Some(Subresource::Status | Subresource::Scale | Subresource::Resize)
+            None | Some(
+                Subresource::Status
+                    | Subresource::Approval
+                    | Subresource::Scale
+                    | Subresource::Resize
+            )
         );
         let verb = match (method.as_str(), target.subresource) {
             ("GET" | "HEAD", None) if query.flag("watch") => Self::Watch,
@@ -51,7 +62,9 @@ impl Verb {
             ("GET" | "HEAD", Some(Subresource::Log)) => Self::Get,
             ("GET" | "HEAD", _) if is_written => Self::Get,
             ("POST", None) if !named => Self::Create,
-            ("POST", Some(Subresource::Binding | Subresource::Eviction)) => Self::Create,
+            ("POST", Some(Subresource::Binding | Subresource::Eviction | Subresource::Token)) => {
+                Self::Create
+            }
             ("PUT", _) if named && is_written => Self::Update,
             ("PATCH", _) if named && is_written => Self::Patch,
             ("DELETE", None) if named => Self::Delete,
@@ -92,22 +105,78 @@ pub(super) struct Call {
     pub(super) headers: HeaderMap,
     pub(super) who: Identity,
     pub(super) origin: Option<Origin>,
+    pub(super) caller: Option<Caller>,
+    pub(super) audit: Entry,
     /// What the answer warns of, whether the request succeeds or not.
     pub(super) warnings: Mutex<Vec<String>>,
 }
 
 impl Call {
+    /// Takes the head of a request apart and authorizes it. There is no other way to a `Call`.
+    ///
+    /// # Errors
+    /// 401, 403; 400 and 405 for a head that makes no sense.
+    pub(super) async fn begin(
+        api: Arc<Api>,
+        target: Target,
+        mut parts: Parts,
+    ) -> Result<Self, Refused> {
+        let who = parts.extensions.remove().ok_or_else(unauthorized)?;
+        let query = Query::parse(parts.uri.query())?;
+        let call = Self {
+            api,
+            verb: Verb::of(&parts.method, &target, &query)?,
+            target,
+            query,
+            headers: parts.headers,
+            who,
+            origin: parts.extensions.remove(),
+            caller: parts.extensions.remove(),
+            audit: Entry::of(&parts.extensions),
+            warnings: Mutex::default(),
+        };
+        let Target {
+            of,
+            namespace,
+            name,
+            subresource,
+        } = call.target.clone();
+        let action = Action {
+            subresource: subresource.map_or("", Subresource::path),
+            ..Action::new(call.verb.word(), of.group(), of.kind().info().plural, None)
+        };
+        call.audit.about(About {
+            action,
+            namespace,
+            name,
+        });
+        call.authorize(call.verb).await?;
+        call.audit.allowed();
+        Ok(call)
+    }
+
+    /// Who asks, as Kubernetes' `UserInfo`.
+    pub(super) fn user_info(&self) -> serde_json::Value {
+        user_info(&self.who, self.caller.as_ref())
+    }
+
     /// Refuses a verb that the client may not use on the target.
     ///
     /// # Errors
     /// 403; 503 if that depends on a leader and there is none.
     pub(super) async fn authorize(&self, verb: Verb) -> Result<(), Refused> {
         // A selector that can't be read selects nothing that would widen what is allowed.
-        let fields = self.query.get("fieldSelector").map(FieldSelector::parse);
+        // Other verbs do not obey one.
+        let fields = self
+            .query
+            .get("fieldSelector")
+            .filter(|_| matches!(verb, Verb::List | Verb::Watch))
+            .map(FieldSelector::parse);
         let fields = fields.and_then(Result::ok).unwrap_or_default();
         let what = Attributes {
             verb: verb.word(),
             kind: self.target.kind(),
+            group: self.target.of.group(),
             subresource: self.target.subresource,
             namespace: self.target.namespace.as_deref(),
             name: self
@@ -134,6 +203,7 @@ impl Call {
         change: Change<'_>,
         state: &State,
     ) -> Result<(), Refused> {
+        self.audit.change(change);
         let what = What::Change(change);
         let who = Who {
             origin: self.origin,
@@ -226,15 +296,38 @@ impl Call {
     /// # Errors
     /// 422 for another word.
     pub(super) fn dry_run(&self) -> Result<bool, Refused> {
-        dry_run(self.query.all("dryRun"))
+        self.dry_run_or([])
     }
+
+    /// The same, with the values of `dryRun` in a body.
+    ///
+    /// # Errors
+    /// 422 for another word.
+    pub(super) fn dry_run_or<'a>(
+        &'a self,
+        listed: impl IntoIterator<Item = &'a str>,
+    ) -> Result<bool, Refused> {
+        let is_dry = dry_run(self.query.all("dryRun").chain(listed))?;
+        if is_dry {
+            self.audit.remark(DRY_RUN.to_owned());
+        }
+        Ok(is_dry)
+    }
+}
+
+/// Kubernetes' `UserInfo` of a request's sender.
+pub(super) fn user_info(who: &Identity, caller: Option<&Caller>) -> serde_json::Value {
+    caller.map_or_else(
+        || Credential::from(who.clone()).user_info(),
+        |caller| caller.acting.user_info(),
+    )
 }
 
 /// Reads the values of `dryRun`.
 ///
 /// # Errors
 /// 422 for any other than `All`.
-pub(super) fn dry_run<'a>(values: impl Iterator<Item = &'a str>) -> Result<bool, Refused> {
+fn dry_run<'a>(values: impl Iterator<Item = &'a str>) -> Result<bool, Refused> {
     let mut found = false;
     for value in values {
         if value != "All" {

@@ -94,11 +94,9 @@ impl Server {
         };
         let namespaces = ["default", "shop"].map(namespace);
         store.propose(namespaces.into()).await.unwrap();
-        let api = Arc::new(Api::new(store, hub, Nodes::default()));
-        let admin = Identity {
-            user: "admin".into(),
-            groups: vec!["system:masters".into()].into(),
-        };
+        let authn = crate::authn::Authenticator::of_test(&store);
+        let api = Arc::new(Api::new(store, hub, Nodes::default(), authn));
+        let admin = Identity::authenticated("admin", ["system:masters"]);
         let router = router(api.clone()).layer(axum::Extension(admin));
         Self {
             api,

@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::Origin;
+use crate::authn::Recognized;
 use crate::credentials::Presented;
 use crate::handler::Handler;
 
@@ -69,6 +70,15 @@ impl Talks {
         self.tasks.spawn(over.run_until_cancelled_owned(talk));
     }
 
+    /// Ends all tasks when something happens.
+    pub(crate) fn end_with(&self, event: impl Future<Output = ()> + Send + 'static) {
+        let over = self.over.clone();
+        tokio::spawn(async move {
+            over.run_until_cancelled(event).await;
+            over.cancel();
+        });
+    }
+
     async fn end(&self) {
         self.tasks.close();
         self.tasks.wait().await;
@@ -95,7 +105,11 @@ pub(super) async fn serve(
         request.extensions_mut().extend(about.clone());
         let (under_way, answered) = (place.begin(), handler.answer(request));
         async move {
-            Ok::<_, Infallible>(answered.await.map(|body| Answer {
+            let response = answered.await;
+            if response.extensions().get::<Recognized>().is_some() {
+                under_way.recognize();
+            }
+            Ok::<_, Infallible>(response.map(|body| Answer {
                 body,
                 _under_way: under_way,
             }))
@@ -131,17 +145,13 @@ pub(super) async fn serve(
 /// Who asks, for the handlers of each request.
 fn introduction(shown: Option<&Presented>, stream: &TlsStream<TcpStream>) -> Extensions {
     let mut about = Extensions::new();
-    let Some(Presented { identity, key, .. }) = shown else {
-        return about;
-    };
-    // What a node says of its address is compared with this.
-    if identity.node().is_some()
-        && let Ok(from) = stream.get_ref().0.peer_addr()
-    {
+    if let Ok(from) = stream.get_ref().0.peer_addr() {
         about.insert(Origin(from.ip()));
     }
-    about.insert(identity.clone());
-    about.insert(key.clone());
+    if let Some(Presented { identity, key, .. }) = shown {
+        about.insert(identity.clone());
+        about.insert(key.clone());
+    }
     about
 }
 

@@ -55,6 +55,7 @@ impl Port {
             agents,
             peers: others,
             warden: None,
+            store: None,
         };
         tokio::spawn(serve(listener, tls, served, until));
         Self {

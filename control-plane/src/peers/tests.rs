@@ -128,6 +128,7 @@ impl Half {
                 agents: Nodes::default(),
                 peers: peers.clone(),
                 warden: None,
+                store: None,
             },
             stop.clone(),
         ));

@@ -91,6 +91,12 @@ impl Authorities {
         self.trusted().map(|(_, der)| sha256_hex(der)).collect()
     }
 
+    /// Their public keys, for tokens.
+    pub(crate) fn public_keys(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.trusted()
+            .filter_map(|(_, der)| certificate::public_key(der))
+    }
+
     /// The trusted CAs, for TLS.
     pub(crate) fn roots(&self) -> Result<RootCertStore, rustls::Error> {
         let mut roots = RootCertStore::empty();

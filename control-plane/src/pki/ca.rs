@@ -7,6 +7,8 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _,
 };
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Signature};
 use rustls::pki_types::CertificateDer;
 use skiff_api::Millis;
 
@@ -14,7 +16,6 @@ use super::certificate::{end, first};
 use super::error::certificate;
 use super::files::Pair;
 use super::{PkiError, ServerNames, sha256_hex};
-use crate::auth;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Replacing a CA takes an administrator, so it lives long.
@@ -83,6 +84,17 @@ impl Ca {
         sha256_hex(&self.der)
     }
 
+    /// Signs a token with ES256. No certificate begins like a token, so one key serves both.
+    pub(crate) fn sign_token(&self, message: &[u8]) -> Option<Signature> {
+        let random = SystemRandom::new();
+        let key = EcdsaKeyPair::from_pkcs8(
+            &ECDSA_P256_SHA256_FIXED_SIGNING,
+            self.issuer.key().serialized_der(),
+            &random,
+        );
+        key.ok()?.sign(&random, message).ok()
+    }
+
     /// When its time is over.
     pub(crate) fn end(&self) -> Option<Millis> {
         end(&self.der)
@@ -93,9 +105,14 @@ impl Ca {
         self.issue(server_params(names)?)
     }
 
-    /// A new key and certificate for the administrator.
-    pub(super) fn issue_admin(&self) -> Result<Pair, PkiError> {
-        self.issue(client_params("skiff-admin", "system:masters", SERVER_LIFE)?)
+    /// A new key and certificate for a client.
+    pub(crate) fn issue_client(
+        &self,
+        user: &str,
+        group: &str,
+        life: Duration,
+    ) -> Result<Pair, PkiError> {
+        self.issue(client_params(user, group, life)?)
     }
 
     fn issue(&self, params: CertificateParams) -> Result<Pair, PkiError> {
@@ -106,18 +123,19 @@ impl Ca {
         Ok((cert.pem(), key.serialize_pem()))
     }
 
-    /// A certificate in PEM for a node and the key of a request. Of the request only the key is believed.
-    pub(super) fn sign_node(
+    /// A certificate in PEM for a client and the key of a request. Of the request only the key is believed.
+    pub(crate) fn sign_client(
         &self,
         csr_pem: &str,
-        node: &str,
+        user: &str,
+        group: &str,
         life: Duration,
     ) -> Result<String, PkiError> {
         let mut request = read_request(csr_pem)?;
-        request.params = client_params(&auth::node_user(node), "system:nodes", life)?;
+        request.params = client_params(user, group, life)?;
         let signed = request.signed_by(&self.issuer);
         Ok(signed
-            .map_err(certificate("sign the node's certificate"))?
+            .map_err(certificate("sign a client's certificate"))?
             .pem())
     }
 }

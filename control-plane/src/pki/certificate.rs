@@ -87,3 +87,9 @@ fn holds(pem: &str, is_so: impl FnOnce(&X509Certificate<'_>) -> bool) -> bool {
     };
     x509_parser::parse_x509_certificate(&der).is_ok_and(|(_, cert)| is_so(&cert))
 }
+
+/// The public key of a certificate, without its algorithm.
+pub(super) fn public_key(der: &[u8]) -> Option<Vec<u8>> {
+    let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
+    Some(cert.public_key().subject_public_key.data.to_vec())
+}

@@ -1,4 +1,4 @@
-//! The administrator's kubeconfig, for kubectl and for Skiff's own CLI.
+//! A user's kubeconfig, for kubectl and for Skiff's own CLI.
 
 use std::fmt::Write as _;
 
@@ -22,10 +22,19 @@ const SEC1: &[u8] = b"\x30\x77\x02\x01\x01\x04\x20";
 const CURVE: &[u8] = b"\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
 
 /// Renders the file; `servers` are all servers of the cluster.
-pub(super) fn render(server: &str, servers: &[String], ca: &str, cert: &str, key: &str) -> String {
+pub(crate) fn render(
+    user: &str,
+    server: &str,
+    servers: &[String],
+    ca: &str,
+    cert: &str,
+    key: &str,
+) -> String {
     let key = sec1(key).unwrap_or_else(|| key.to_owned());
     let [ca, cert, key] = [ca, cert, &key].map(|pem| STANDARD.encode(pem));
     let extension = extension(servers);
+    // JSON quotes a name as YAML reads it.
+    let user = serde_json::Value::from(user);
     format!(
         "apiVersion: v1
 kind: Config
@@ -35,7 +44,7 @@ clusters:
     server: {server}
     certificate-authority-data: {ca}
 {extension}users:
-- name: skiff-admin
+- name: {user}
   user:
     client-certificate-data: {cert}
     client-key-data: {key}
@@ -43,7 +52,7 @@ contexts:
 - name: skiff
   context:
     cluster: skiff
-    user: skiff-admin
+    user: {user}
 current-context: skiff
 "
     )

@@ -90,7 +90,7 @@ fn a_node_gets_the_name_that_the_server_vouches_for_and_no_other() {
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let identity = crate::auth::Identity::of_certificate(&der).unwrap();
     assert_eq!(&*identity.user, "system:node:n1");
-    assert_eq!(*identity.groups, ["system:nodes"]);
+    assert_eq!(*identity.groups, ["system:nodes", "system:authenticated"]);
     assert!(sign("nonsense").is_err());
 }
 

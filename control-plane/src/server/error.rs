@@ -43,6 +43,9 @@ pub enum ServerError {
     /// The name is not one.
     #[error("{0}")]
     Name(String),
+    /// A setting of OIDC or of the audit log cannot be used.
+    #[error("{0}")]
+    Setting(String),
     /// The ranges of addresses cannot be used.
     #[error("use the ranges of addresses")]
     Network(#[source] SettingsError),

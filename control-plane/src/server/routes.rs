@@ -5,7 +5,9 @@ use std::sync::Arc;
 use axum::extract::Request;
 use skiff_store::watch::WatchHub;
 
+use crate::audit::{Audit, history};
 use crate::auth;
+use crate::authn::{Authenticator, oidc::Oidc};
 use crate::backup;
 use crate::bodies::Intake;
 use crate::cluster::Cluster;
@@ -19,21 +21,21 @@ use crate::listener::Served;
 use crate::loops::Heard;
 use crate::network::{self, applied::Applied};
 use crate::peers::Peers;
-use crate::pki::Pki;
 
 /// The Kubernetes API, and what it lacks under `/skiff/v1`. Writes go to whoever leads.
 pub(super) fn all(
     cluster: &Cluster,
-    pki: &Arc<Pki>,
     hub: &WatchHub,
     heard: &Heard,
     peers: &Peers,
     applied: &Applied,
+    (audit, oidc): (Arc<Audit>, Option<Oidc>),
 ) -> Served {
-    let store = cluster.store().clone();
+    let (store, pki) = (cluster.store().clone(), cluster.pki());
     let warden = Warden::new(store.clone(), pki.follow_authorities());
     let nodes = &heard.nodes;
-    let api = Api::new(store.clone(), hub.clone(), nodes.clone());
+    let authn = Authenticator::new(store.clone(), pki.follow_authorities(), oidc);
+    let api = Api::new(store.clone(), hub.clone(), nodes.clone(), authn.clone());
     let backup = backup::router(store.clone(), pki.clone());
     let gateways = network::gateways::router(
         store.clone(),
@@ -49,6 +51,7 @@ pub(super) fn all(
     let ours = join::router(join)
         .merge(cluster.router())
         .merge(backup)
+        .merge(history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
         .merge(images::router(store.clone()));
     // The Kubernetes API asks by itself: what is allowed there depends on objects.
@@ -67,11 +70,14 @@ pub(super) fn all(
         .behind(forwarder)
         .behind(Intake::new(store.clone()))
         .or(is_image, auth::guard(images, store).into())
-        .behind(warden.clone());
+        .behind(warden.clone())
+        .behind(authn)
+        .behind(audit);
     Served {
         handler,
         agents: nodes.clone(),
         peers: peers.clone(),
         warden: Some(warden),
+        store: Some(cluster.store().clone()),
     }
 }

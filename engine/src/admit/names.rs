@@ -35,6 +35,17 @@ const WILDCARD: &str = "a wildcard DNS-1123 subdomain must start with '*.', foll
 const ENV_NAME: &str = "a valid environment variable name must consist only of printable ASCII \
     characters other than '='";
 
+/// Anything that can be one segment of a path: roles, bindings.
+pub(crate) fn path_segment(text: &str) -> Problems {
+    match text {
+        "." | ".." => vec!["may not be '.' or '..'"],
+        _ if text.contains(['/', '%']) => vec!["may not contain '/' or '%'"],
+        _ if text.contains(char::is_control) => vec!["may not contain control characters"],
+        _ if text.len() > 253 => vec!["must be no more than 253 bytes"],
+        _ => Vec::new(),
+    }
+}
+
 /// An RFC 1123 label: namespaces, containers, volumes.
 pub(crate) fn dns_label(text: &str) -> Problems {
     let mut problems = Vec::new();

@@ -1,8 +1,9 @@
-//! Gives each namespace its default service account, and empties those that are being deleted:
+//! Gives each namespace its default service account and the cluster's CAs, and empties those that are being deleted:
 //! a namespace goes when nothing is left in it.
 
 use std::time::Duration;
 
+use skiff_api::identity::ROOT_CA;
 use skiff_api::{Key, Kind, Object, Scope};
 
 use super::deletion::{self, Haste};
@@ -11,7 +12,7 @@ use crate::admit;
 use crate::apply::Change;
 use crate::command::Write;
 use crate::draft::Draft;
-use crate::service_account::DEFAULT as ACCOUNT;
+use crate::service_account::{DEFAULT as ACCOUNT, TRUST, copy_trust};
 use crate::stamp::Stamper;
 use crate::state::State;
 
@@ -37,12 +38,15 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     if key.kind == Kind::Namespace {
         return vec![key.clone()];
     }
+    if (key.kind, &*key.name, &*key.namespace) == (Kind::ConfigMap, TRUST, "kube-system") {
+        return all(state, Kind::Namespace);
+    }
     let namespace = Key::cluster(Kind::Namespace, &key.namespace);
     let ending = state
         .get(&namespace)
         .is_some_and(|object| object.meta().deletion.is_some());
     let account = key.kind == Kind::ServiceAccount && change.now.is_none();
-    if ending || account {
+    if ending || account || &*key.name == ROOT_CA {
         vec![namespace]
     } else {
         Vec::new()
@@ -55,7 +59,10 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         Some(namespace) if namespace.meta().deletion.is_some() => {
             empty(state, namespace, stamper, &mut plan);
         }
-        Some(_) => give_account(state, &key.name, stamper, &mut plan),
+        Some(_) => {
+            give_account(state, &key.name, stamper, &mut plan);
+            plan.writes.extend(copy_trust(state, &key.name, stamper));
+        }
         None => {}
     }
     plan

@@ -24,7 +24,7 @@ use crate::node::{Facts, NodeKeeper};
 use crate::probe::{Endings, Probes};
 use crate::reconcile::{EngineState, Reconciler, View};
 use crate::refusal::Refused;
-use crate::work::{LastRead, Names, Tools};
+use crate::work::{LastRead, Names, Tokens, Tools};
 use crate::{allowance::Allowance, events, memory::Renewed, resolver};
 use crate::{
     runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
@@ -162,6 +162,18 @@ impl Agent {
         (network, in_effect, isolation)
     }
 
+    /// The node, as pods may ask about it.
+    fn place(&self) -> Place {
+        Place {
+            node: self.facts.name.clone(),
+            host_ip: self.facts.ip,
+            pod_ip: None,
+            cpu_millicores: self.facts.cpu_millicores,
+            memory_bytes: self.facts.memory_bytes,
+            disk_bytes: i64::try_from(self.facts.disk_bytes).unwrap_or(i64::MAX),
+        }
+    }
+
     fn start_reconciler(
         &mut self,
         hears: Hears,
@@ -182,19 +194,13 @@ impl Agent {
             runtime: Arc::clone(&self.runtime),
             servers: Arc::clone(&servers),
             last_read: LastRead::default(),
+            tokens: Tokens::default(),
             volumes: Volumes::new(&self.config.data_dir),
             events,
             starts: Semaphore::new(starts),
             pulls: Pulls::default(),
             room: hears.images.room,
-            place: Place {
-                node: self.facts.name.clone(),
-                host_ip: self.facts.ip,
-                pod_ip: None,
-                cpu_millicores: self.facts.cpu_millicores,
-                memory_bytes: self.facts.memory_bytes,
-                disk_bytes: i64::try_from(self.facts.disk_bytes).unwrap_or(i64::MAX),
-            },
+            place: self.place(),
             allowance: Allowance::of(&self.config, &self.facts.engine),
             failures: hears.images.loader.failures,
             evicted: crate::storage::Evicted::default(),

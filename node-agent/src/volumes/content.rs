@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
 
+use skiff_api::identity::ROOT_CA;
+
 use skiff_api::k8s_openapi::api::core::v1::{
     DownwardAPIVolumeFile, KeyToPath, ProjectedVolumeSource, Volume,
 };
 
+use crate::account::Terms;
 use crate::fields::{self, FieldError, Place};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, Refs, Wanted};
@@ -47,6 +50,9 @@ pub enum ContentError {
         /// The key looked for.
         key: String,
     },
+    /// The servers have given no token.
+    #[error("there is no token of the pod's ServiceAccount")]
+    NoToken,
     /// A path that leads out of the volume.
     #[error("path {path:?} must be relative and must not contain '..'")]
     Path {
@@ -84,6 +90,13 @@ struct Source<'a> {
 pub fn wanted(pod: &DesiredPod) -> Wanted {
     let spec = pod.spec();
     let mut wanted = Wanted::new();
+    // Tokens are renewed when the cluster's CAs change.
+    if !crate::account::wanted(pod).is_empty() {
+        wanted.insert(Ref {
+            kind: RefKind::ConfigMap,
+            name: ROOT_CA.to_owned(),
+        });
+    }
     for volume in spec.volumes.iter().flatten() {
         for source in sources(volume) {
             wanted.insert(Ref {
@@ -136,10 +149,12 @@ pub(super) fn of(
     if let Some(projected) = &volume.projected {
         let mode = projected.default_mode.unwrap_or(MODE_DEFAULT);
         for source in projected.sources.iter().flatten() {
-            if source.service_account_token.is_some() {
-                return Err(ContentError::Unsupported {
-                    kind: "serviceAccountToken",
-                });
+            if let Some(source) = &source.service_account_token {
+                let token = refs
+                    .tokens
+                    .get(&Terms::of(source))
+                    .ok_or(ContentError::NoToken)?;
+                add(&mut content, &source.path, mode, token.clone().into_bytes())?;
             }
             if source.cluster_trust_bundle.is_some() {
                 return Err(ContentError::Unsupported {

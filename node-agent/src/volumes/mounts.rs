@@ -127,6 +127,15 @@ impl Volumes {
         })?;
         let holds_files = content::holds_files(volume);
         let dir = self.dir(start.pod, volume);
+        if volume.name == crate::account::VOLUME {
+            // A pod that an older agent has started gets its token with the next refresh.
+            fs::create_dir_all(&dir).map_err(|source| VolumeError::Disk {
+                volume: volume.name.clone(),
+                step: "create",
+                path: dir.clone(),
+                source,
+            })?;
+        }
         let below = sub_path(mount, start.env)?;
         let propagation = propagation(mount, &below)?;
         let (source, shape) = if below.is_empty() {

@@ -178,7 +178,7 @@ fn what_cannot_be_made_says_why() {
         (
             "a token, which does not exist yet",
             json!({"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}),
-            "volume \"v\": projected source serviceAccountToken is not supported by this node",
+            "volume \"v\": there is no token of the pod's ServiceAccount",
         ),
     ];
     for (name, mut volume, expected) in cases {

@@ -116,6 +116,14 @@ mod tests {
     struct Fixed(Option<bool>, Duration);
 
     impl Servers for Fixed {
+        fn token<'a>(
+            &'a self,
+            _: &'a crate::pod::DesiredPod,
+            _: &'a crate::account::Terms,
+        ) -> Answer<'a, String> {
+            Box::pin(std::future::pending())
+        }
+
         fn applied<'a>(&'a self, _: Revision, _: Duration) -> Answer<'a, bool> {
             Box::pin(async move {
                 sleep(self.1).await;

@@ -15,7 +15,7 @@ users:
 - name: me
   user: {token: \" secret\\n\"}
 - name: plugin
-  user: {exec: {command: login}}
+  user: {exec: {command: 'false'}}
 - name: half
   user: {client-certificate-data: YQ==}
 contexts:
@@ -72,8 +72,7 @@ fn what_is_wrong_is_named() {
         ),
         (
             "plugin",
-            "user \"plugin\" in the kubeconfig uses an exec plugin, which skiff does not support; \
-             use a client certificate or a token",
+            "the kubeconfig's credential plugin \"false\" has failed: exit status: 1",
         ),
     ];
     for (context, expected) in cases {

@@ -1,4 +1,5 @@
-//! Asks a server for everything that it has, as a stolen node, with the agents' token, and as nobody,
+//! Asks a server for everything that it has, as a stolen node, with the agents' token, as nobody, as a
+//! ServiceAccount without roles and with `view`, and as a revoked user,
 //! and compares what is allowed with the table in `docs/security.md`. Which kinds, subresources and
 //! paths there are comes from the code: a new one is allowed to nobody, or stands in that table.
 
@@ -15,10 +16,12 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::{Value, json};
 use skiff_api::gateway::APPROVED;
 use skiff_api::{Key, Kind, Object, Scope};
-use skiff_engine::Write;
+use skiff_engine::{Stamper, Write};
 use skiff_store::Store;
 
 use crate::auth::paths::PATHS;
+use crate::authn::{account, users};
+use crate::http::access::Review;
 use crate::pki::{Pki, ServerNames};
 use crate::server::{Server, ServerConfig};
 
@@ -123,7 +126,7 @@ fn object(kind: Kind, whose: Whose) -> Value {
         // Somebody has deleted it, and its node takes its time.
         object["metadata"]["deletionTimestamp"] = "2100-01-01T00:00:00Z".into();
         object["metadata"]["deletionGracePeriodSeconds"] = 1_000_000.into();
-        object["spec"] = json!({"nodeName": node,
+        object["spec"] = json!({"nodeName": node, "serviceAccountName": name,
             "containers": [{"name": "c", "image": "i", "envFrom": [
                 {"configMapRef": {"name": name}}, {"secretRef": {"name": name}}]}]});
     } else if kind == Kind::Event {
@@ -221,7 +224,14 @@ fn tries_of_each(kind: Kind) -> Vec<Try> {
         for part in [String::new()].into_iter().chain(parts) {
             let path = format!("{here}/{name}{part}");
             ask("get", &part, Method::GET, &path, &Value::Null);
-            ask("create", &part, Method::POST, &path, &object);
+            let token = json!({"spec": {"boundObjectRef": {"kind": "Pod", "name": name}}});
+            ask(
+                "create",
+                &part,
+                Method::POST,
+                &path,
+                if part == "/token" { &token } else { &object },
+            );
             ask("update", &part, Method::PUT, &path, &object);
             ask("patch", &part, Method::PATCH, &path, &json!({}));
             ask("delete", &part, Method::DELETE, &path, &Value::Null);
@@ -232,7 +242,19 @@ fn tries_of_each(kind: Kind) -> Vec<Try> {
 
 /// All paths that lead to no object, with all methods.
 fn other_tries() -> Vec<Try> {
-    let patterns: BTreeSet<&str> = PATHS.iter().map(|(_, path, _)| *path).collect();
+    let reviews = Review::ALL.map(|of| {
+        let place = if of.scope() == Scope::Cluster {
+            ""
+        } else {
+            "namespaces/d/"
+        };
+        format!("/apis/{}/v1/{place}{}", of.group(), of.plural())
+    });
+    let patterns: BTreeSet<&str> = PATHS
+        .iter()
+        .map(|(_, path, _)| *path)
+        .chain(reviews.iter().map(String::as_str))
+        .collect();
     let methods = [
         ("get", Method::GET),
         ("post", Method::POST),
@@ -422,7 +444,8 @@ async fn guests_get_what_the_table_lists_and_nothing_else() {
         )
         .unwrap();
     let mut node = Guest::new(&server, &pki, Some((certificate, &key)), None).await;
-    node.compare(&["anybody", "node"], &rows).await;
+    node.compare(&["anybody", "anybody known", "node"], &rows)
+        .await;
 
     let state = server.store().state();
     let known = state.get(&Key::cluster(Kind::Node, "n1")).unwrap();
@@ -430,7 +453,71 @@ async fn guests_get_what_the_table_lists_and_nothing_else() {
     approved["metadata"]["labels"][APPROVED] = "true".into();
     let approved = Write::replace(known, Object::from_value(approved).unwrap());
     server.store().propose(vec![approved]).await.unwrap();
-    node.compare(&["anybody", "node", "approved gateway"], &rows)
-        .await;
+    node.compare(
+        &["anybody", "anybody known", "node", "approved gateway"],
+        &rows,
+    )
+    .await;
+    accounts(&server, &pki, &rows).await;
+    revoked(&server, &pki).await;
     server.stop().await;
+}
+
+async fn accounts(server: &Server, pki: &Pki, rows: &[Row]) {
+    let state = server.store().state();
+    let claims = account::Claims {
+        account: state
+            .get(&Key::new(Kind::ServiceAccount, "d", "mine"))
+            .unwrap(),
+        bound: None,
+        audiences: &[account::ISSUER],
+        until: None,
+    };
+    let token = claims.sign(pki.authorities().signing(), skiff_api::Millis(0));
+    let mut account = Guest::new(server, pki, None, token).await;
+    account.compare(&["anybody", "anybody known"], rows).await;
+
+    let binding = json!({"metadata": {"name": "viewers"}, "roleRef": {"kind": "ClusterRole", "name": "view"},
+        "subjects": [{"kind": "Group", "name": "system:serviceaccounts:d"}]});
+    let binding = Object::new(Kind::ClusterRoleBinding, binding, None).unwrap();
+    server
+        .store()
+        .propose(vec![Write::create(binding)])
+        .await
+        .unwrap();
+    account
+        .compare(&["anybody", "anybody known", "view"], rows)
+        .await;
+}
+
+/// An administrator who is revoked gets nothing at all, on the connection of before as well.
+async fn revoked(server: &Server, pki: &Pki) {
+    let (authorities, life) = (pki.authorities(), std::time::Duration::from_secs(3600));
+    let mut stamper = Stamper::new(jiff::Timestamp::now().into(), 1);
+    let record = users::record(
+        "eve",
+        &["system:masters"],
+        life,
+        authorities.signing(),
+        &mut stamper,
+    );
+    let (certificate, key) = authorities
+        .signing()
+        .issue_client("eve", &record.key().name, life)
+        .unwrap();
+    let store = server.store();
+    store
+        .propose(vec![Write::create(record.clone())])
+        .await
+        .unwrap();
+    let key = rcgen::KeyPair::from_pem(&key).unwrap();
+    let mut user = Guest::new(server, pki, Some((certificate, &key)), None).await;
+    assert_eq!(user.ask(&tries_of_all(Kind::Secret)[0]).await, 200);
+    store
+        .propose(vec![Write::remove(
+            store.state().get(record.key()).unwrap(),
+        )])
+        .await
+        .unwrap();
+    user.compare(&[], &[]).await;
 }

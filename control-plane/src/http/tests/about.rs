@@ -267,6 +267,14 @@ async fn what_is_not_there_or_not_possible_is_refused() {
 #[tokio::test]
 async fn a_review_says_who_one_is_and_what_one_may_do() {
     let server = Server::new().await;
+    let (store, mut stamper) = (
+        &server.api.store,
+        skiff_engine::Stamper::new(skiff_api::Millis(0), 1),
+    );
+    store
+        .propose(skiff_engine::rbac::built_in(&store.state(), &mut stamper))
+        .await
+        .unwrap();
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let asked = json!({"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": {"verb": "list", "resource": "pods", "namespace": "shop"}}});
@@ -276,7 +284,7 @@ async fn a_review_says_who_one_is_and_what_one_may_do() {
     let spec = json!({"spec": {"namespace": "shop"}});
     let answer = server.post(path_of_rules, spec).await.is(201);
     let rule = json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]});
-    assert_eq!(answer["status"]["resourceRules"], json!([rule]));
+    assert_eq!(answer["status"]["resourceRules"][0], rule);
     let path_of_names = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let answer = server.post(path_of_names, json!({})).await.is(201);
     let admin = json!({"username": "admin", "groups": ["system:masters", "system:authenticated"]});

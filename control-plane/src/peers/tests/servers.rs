@@ -101,7 +101,8 @@ impl Cluster {
         let store = store.await.unwrap().unwrap();
         hub.begin_at(store.state().revision());
         peers.attach(store.clone());
-        let api = Arc::new(Api::new(store.clone(), hub, Nodes::default()));
+        let authn = crate::authn::Authenticator::of_test(&store);
+        let api = Arc::new(Api::new(store.clone(), hub, Nodes::default(), authn));
         let forwarder = Forwarder {
             store: store.clone(),
             peers: peers.clone(),
@@ -116,6 +117,7 @@ impl Cluster {
             agents: Nodes::default(),
             peers: peers.clone(),
             warden: None,
+            store: None,
         };
         let serving = listener::serve(listener, tls, served, stop.clone());
         let server = Server {

@@ -131,3 +131,34 @@ async fn a_volume_has_the_files_of_its_image() {
     rig.until_event("Failed", "Failed to pull image \"gone:1\"")
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_token_is_renewed_in_place_when_it_is_old_or_the_ca_changes() {
+    let rig = Rig::new(Images::All);
+    let trust = |ca: &str| {
+        rig.servers.put(
+            "configmaps/shop/kube-root-ca.crt",
+            json!({"data": {"ca.crt": ca}}),
+        )
+    };
+    let file = |name: &str| rig.file("web", &format!("volumes/kube.api-access/{name}"));
+    trust("first");
+    let pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
+    rig.apply(with(pod, json!({"automountServiceAccountToken": null})));
+    rig.until_status("web", "Running", |_| true).await;
+    assert_eq!([file("ca.crt"), file("namespace")], ["first", "shop"]);
+    let first = file("token");
+    rig.after(Duration::from_secs(600)).await;
+    assert_eq!(file("token"), first);
+    trust("second");
+    rig.until("the CA is new", || file("ca.crt") == "second")
+        .await;
+    let second = file("token");
+    assert_ne!(second, first);
+    rig.servers.go_away();
+    rig.after(Duration::from_secs(3700)).await;
+    assert_eq!(file("token"), second);
+    rig.servers.come_back();
+    rig.until("the token is new", || file("token") != second)
+        .await;
+}

@@ -29,7 +29,7 @@ use crate::sight::is_running;
 use crate::statuses::Statuses;
 use crate::storage::{self, Evicted};
 use crate::volumes::Volumes;
-use crate::work::{LastRead, Tools};
+use crate::work::{LastRead, Tokens, Tools};
 
 /// Longer than anything here takes, on the clock of the test.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -38,7 +38,8 @@ const PATIENCE: Duration = Duration::from_secs(600);
 pub(super) fn pod(name: &str, containers: Value) -> Value {
     json!({
         "metadata": {"namespace": "shop", "name": name, "uid": format!("uid-{name}")},
-        "spec": {"terminationGracePeriodSeconds": 5, "containers": containers},
+        "spec": {"terminationGracePeriodSeconds": 5, "containers": containers,
+            "automountServiceAccountToken": false},
     })
 }
 
@@ -122,6 +123,14 @@ fn merge(old: &mut Value, patch: &Value) {
 }
 
 impl Servers for FakeServers {
+    fn token<'a>(
+        &'a self,
+        _: &'a crate::pod::DesiredPod,
+        _: &'a crate::account::Terms,
+    ) -> Answer<'a, String> {
+        Box::pin(async move { self.check().map(|()| format!("{:?}", Instant::now())) })
+    }
+
     fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>> {
         Box::pin(async move {
             self.check()?;
@@ -288,6 +297,7 @@ impl Rig {
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
             last_read: LastRead::default(),
+            tokens: Tokens::default(),
             volumes: Volumes::new(self.dir.path()),
             events,
             starts: Semaphore::new(4),

@@ -1,4 +1,4 @@
-//! Requests to an authority: each on a connection of its own, as there are few.
+//! Requests to a certificate authority or an OIDC issuer: each on a connection of its own, as there are few.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,13 +10,12 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
-
-use super::order::Failure;
 
 /// How long an authority may take for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -29,31 +28,47 @@ const AGENT: &str = concat!("skiff/", env!("CARGO_PKG_VERSION"));
 
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
+/// Why there is no answer, with the host's name.
+#[derive(Debug)]
+pub(crate) struct Unanswered(pub(crate) String);
+
+/// The CAs in a PEM text, or those that this machine trusts; `None` if the text is no PEM.
+pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
+    let certificates = match own {
+        Some(own) => CertificateDer::pem_slice_iter(own.as_bytes())
+            .collect::<Result<_, _>>()
+            .ok()?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    Some(roots)
+}
+
 /// Speaks HTTPS.
-pub(super) struct Https(TlsConnector);
+pub(crate) struct Https(TlsConnector);
 
 impl Https {
-    pub(super) fn new(roots: RootCertStore) -> Result<Self, Failure> {
+    pub(crate) fn new(roots: RootCertStore) -> Result<Self, rustls::Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .map_err(|_| Failure::Tls)?
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self(TlsConnector::from(Arc::new(config))))
     }
 
     /// Sends a request and takes the whole answer, whatever its status is.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         method: Method,
         address: &str,
         body: String,
-    ) -> Result<Response<Bytes>, Failure> {
+    ) -> Result<Response<Bytes>, Unanswered> {
         let wrong = |why: Failed| {
             let uri: Option<Uri> = address.parse().ok();
             let host = uri.as_ref().and_then(Uri::host).unwrap_or(address);
-            Failure::Authority(format!("{host} cannot be asked: {why}"))
+            Unanswered(format!("{host} cannot be asked: {why}"))
         };
         let exchange = exchange(&self.0, method, address, body);
         match timeout(ANSWER_MAX, exchange).await {

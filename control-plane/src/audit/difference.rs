@@ -1,0 +1,66 @@
+//! Which fields of an object an update has changed: their paths, never their values. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::value::RawValue;
+use skiff_api::Object;
+
+/// Paths that are named.
+const PATHS_MAX: usize = 8;
+/// Levels that are compared: each one reads its part of the object again.
+const DEPTH_MAX: usize = 8;
+/// What changes along with other fields.
+const BOOKKEEPING: [&str; 4] = [
+    ".metadata.resourceVersion",
+    ".metadata.generation",
+    ".metadata.managedFields",
+    ".metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
+];
+
+/// `spec.replicas, metadata.labels.app`.
+pub(super) fn fields(old: &Object, new: &Object) -> String {
+    let [old, new] = [old, new].map(Object::to_json);
+    let [old, new] = [&old, &new].map(|json| str::from_utf8(json).unwrap_or(""));
+    let mut found = Vec::new();
+    compare([old, new], "", DEPTH_MAX, &mut found);
+    if let Some(last) = found.get_mut(PATHS_MAX) {
+        "…".clone_into(last);
+    }
+    found.join(", ")
+}
+
+fn compare([old, new]: [&str; 2], path: &str, depth: usize, found: &mut Vec<String>) {
+    if found.len() > PATHS_MAX || BOOKKEEPING.contains(&path) {
+        return;
+    }
+    let Some((old, new)) = parts(old).zip(parts(new)).filter(|_| depth > 0) else {
+        return found.push(super::event::cut(path.trim_start_matches('.')).to_owned());
+    };
+    for step in old.keys().chain(new.keys()).collect::<BTreeSet<_>>() {
+        let sides = [&old, &new].map(|side| side.get(step).map_or("", |raw| raw.get()));
+        if sides[0] != sides[1] {
+            compare(sides, &format!("{path}{step}"), depth - 1, found);
+        }
+    }
+}
+
+/// The fields of a map or the items of a list, by their step in a path.
+fn parts(json: &str) -> Option<BTreeMap<String, &RawValue>> {
+    if json.starts_with('[') {
+        let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+        return Some(
+            items
+                .into_iter()
+                .enumerate()
+                .map(|(index, item)| (format!("[{index}]"), item))
+                .collect(),
+        );
+    }
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).ok()?;
+    Some(
+        fields
+            .into_iter()
+            .map(|(name, field)| (format!(".{name}"), field))
+            .collect(),
+    )
+}

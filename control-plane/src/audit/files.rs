@@ -1,0 +1,196 @@
+//! One rotated file of lines. They gather in memory for a moment, and are written off the async threads.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use serde::Serialize;
+use skiff_store::private;
+use tokio::runtime::Handle;
+
+use super::AuditConfig;
+
+/// How long lines gather. A server that is killed loses those.
+const GATHER: Duration = Duration::from_millis(10);
+/// The wait after the disk has refused them.
+const RETRY: Duration = Duration::from_secs(5);
+/// Bytes that wait for a slow or full disk. Further lines are counted and dropped.
+const WAITING_MAX: usize = 8 << 20;
+
+pub(super) struct Log {
+    path: PathBuf,
+    file_bytes: u64,
+    backups: u32,
+    waiting: Mutex<Waiting>,
+    /// Held while the files are written, rotated or opened.
+    disk: Mutex<()>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    lines: Vec<u8>,
+    dropped: u64,
+    has_writer: bool,
+}
+
+impl Log {
+    pub(super) fn new(path: PathBuf, config: &AuditConfig) -> Arc<Self> {
+        Arc::new(Self {
+            path,
+            file_bytes: config.file_bytes,
+            backups: config.backups,
+            waiting: Mutex::default(),
+            disk: Mutex::default(),
+        })
+    }
+
+    /// Adds a line.
+    pub(super) fn append(self: &Arc<Self>, line: &impl Serialize) {
+        let mut waiting = lock(&self.waiting);
+        if waiting.lines.len() > WAITING_MAX
+            || serde_json::to_writer(&mut waiting.lines, line).is_err()
+        {
+            waiting.dropped += 1;
+            return;
+        }
+        waiting.lines.push(b'\n');
+        if !waiting.has_writer
+            && let Ok(runtime) = Handle::try_current()
+        {
+            waiting.has_writer = true;
+            runtime.spawn(Arc::clone(self).write_until_empty());
+        }
+    }
+
+    async fn write_until_empty(self: Arc<Self>) {
+        let mut is_well = true;
+        loop {
+            tokio::time::sleep(if is_well { GATHER } else { RETRY }).await;
+            let this = Arc::clone(&self);
+            is_well = tokio::task::spawn_blocking(move || this.flush())
+                .await
+                .unwrap_or(false);
+            let mut waiting = lock(&self.waiting);
+            if waiting.lines.is_empty() {
+                waiting.has_writer = false;
+                return;
+            }
+        }
+    }
+
+    /// Writes what waits; returns whether the disk has taken it. Blocks.
+    pub(super) fn flush(&self) -> bool {
+        let _disk = lock(&self.disk);
+        let lines = std::mem::take(&mut lock(&self.waiting).lines);
+        let written = if lines.is_empty() {
+            Ok(())
+        } else {
+            self.write(&lines)
+        };
+        let mut waiting = lock(&self.waiting);
+        let dropped = std::mem::take(&mut waiting.dropped);
+        if written.is_err() {
+            waiting.lines.splice(..0, lines);
+        }
+        drop(waiting);
+        let file = self.path.display();
+        if dropped > 0 {
+            tracing::error!(%file, dropped, "lines of the audit log are lost");
+        }
+        written
+            .inspect_err(
+                |error| tracing::warn!(%file, %error, "cannot write the audit log; will retry"),
+            )
+            .is_ok()
+    }
+
+    fn write(&self, lines: &[u8]) -> io::Result<()> {
+        let size = match fs::metadata(&self.path) {
+            Ok(found) if found.len() < self.file_bytes => found.len(),
+            Ok(_) => self.rotate().map(|()| 0)?,
+            Err(_) => self
+                .path
+                .parent()
+                .map_or(Ok(()), private::make_dir)
+                .map(|()| 0)?,
+        };
+        let mut file = private::open_options()
+            .append(true)
+            .create(true)
+            .open(&self.path)?;
+        // Half a line would spoil the next one.
+        file.write_all(lines)
+            .inspect_err(|_| drop(file.set_len(size)))
+    }
+
+    fn rotate(&self) -> io::Result<()> {
+        for age in (0..=self.backups)
+            .rev()
+            .filter(|age| self.name(*age).exists())
+        {
+            match age == self.backups {
+                true => fs::remove_file(self.name(age))?,
+                false => fs::rename(self.name(age), self.name(age + 1))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// `audit.log`, `audit.log.1`.
+    fn name(&self, age: u32) -> PathBuf {
+        if age == 0 {
+            self.path.clone()
+        } else {
+            self.path.with_extension(format!("log.{age}"))
+        }
+    }
+
+    /// All files with all lines so far, the oldest first. Blocks.
+    pub(super) fn open(&self) -> Vec<File> {
+        self.flush();
+        let _disk = lock(&self.disk);
+        (0..=self.backups)
+            .rev()
+            .flat_map(|age| File::open(self.name(age)))
+            .collect()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_wait_for_the_disk_and_the_oldest_go() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = AuditConfig {
+            file_bytes: 4,
+            backups: 2,
+            policy_file: None,
+        };
+        let log = Log::new(dir.path().join("audit/audit.log"), &config);
+        let all = || {
+            log.open()
+                .iter()
+                .flat_map(io::read_to_string)
+                .collect::<Vec<_>>()
+        };
+        fs::write(dir.path().join("audit"), "in the way").unwrap();
+        log.append(&1);
+        assert!(!log.flush());
+        fs::remove_file(dir.path().join("audit")).unwrap();
+        log.append(&2);
+        assert_eq!(all(), ["1\n2\n"]);
+        for line in 3..8 {
+            log.append(&line);
+            log.flush();
+        }
+        assert_eq!(all(), ["3\n4\n", "5\n6\n", "7\n"]);
+    }
+}

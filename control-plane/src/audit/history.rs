@@ -1,0 +1,165 @@
+//! Who has changed an object, from the audit logs of all servers: each has written while it led.
+//! It takes the right to `get` the object's subresource `history`.
+
+use std::collections::VecDeque;
+use std::io::{BufRead as _, BufReader};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State as Shared;
+use axum::response::Response;
+use axum::routing::get;
+use axum::{Extension, Router};
+use futures_util::future::join_all;
+use http::{StatusCode, Uri};
+use serde_json::{Value, json};
+use skiff_api::json::{at, text};
+use skiff_api::{Reason, Status};
+use skiff_engine::rbac::Action;
+use tokio::sync::Mutex;
+
+use super::event::{CHANGED, DRY_RUN};
+use super::{Audit, Log};
+use crate::auth::{Identity, What, Who, permit};
+use crate::cluster::Cluster;
+use crate::http::query::Query;
+use crate::http::reply;
+use crate::join::Failure;
+
+/// One server's own part.
+const OWN: &str = "/skiff/v1/servers/history";
+/// The parameters, named as the fields of `objectRef`.
+const FIELDS: [&str; 4] = ["apiGroup", "resource", "namespace", "name"];
+/// The newest changes that one server tells of.
+const CHANGES_MAX: usize = 200;
+/// How long another server may take.
+const WAIT: Duration = Duration::from_secs(5);
+
+#[derive(Clone)]
+struct History {
+    cluster: Cluster,
+    audit: Arc<Audit>,
+    /// One search at a time: it reads all files.
+    turn: Arc<Mutex<()>>,
+}
+
+/// The routes.
+pub(crate) fn router(cluster: Cluster, audit: Arc<Audit>) -> Router {
+    Router::new()
+        .route("/skiff/v1/history", get(of_all))
+        .route(OWN, get(of_one))
+        .with_state(History {
+            cluster,
+            audit,
+            turn: Arc::default(),
+        })
+}
+
+fn object(uri: &Uri) -> Result<[String; 4], Status> {
+    let query = Query::parse(uri.query()).map_err(|refused| *refused)?;
+    Ok(FIELDS.map(|field| query.get(field).unwrap_or("").to_owned()))
+}
+
+async fn of_all(
+    Shared(history): Shared<History>,
+    Extension(who): Extension<Identity>,
+    uri: Uri,
+) -> Result<Response, Failure> {
+    let (object, store) = (object(&uri)?, history.cluster.store());
+    let [group, resource, namespace, name] = &object;
+    let action = Action {
+        subresource: "history",
+        ..Action::new("get", group, resource, Some(name))
+    };
+    permit(store, &Who::known(&who), &What::Action(namespace, action))
+        .await
+        .map_err(|refused| *refused)?;
+    let mut changes = history.search(object).await?;
+    let mut others = crate::members::of(&store.state());
+    others.remove(&store.status().member);
+    let path = format!("{OWN}?{}", uri.query().unwrap_or(""));
+    let asks: Vec<_> = others
+        .values()
+        .map(|other| history.cluster.ask(&other.address, &path))
+        .collect();
+    let answers = join_all(
+        asks.iter()
+            .map(|ask| tokio::time::timeout(WAIT, ask.get::<Vec<Value>>())),
+    )
+    .await;
+    let mut silent = Vec::new();
+    for (other, answer) in others.values().zip(answers) {
+        match answer {
+            Ok(Ok(more)) => changes.extend(more),
+            Ok(Err(_)) | Err(_) => silent.push(&other.name),
+        }
+    }
+    changes.sort_by(|a, b| text(a, "/time").cmp(text(b, "/time")));
+    Ok(reply::value(
+        StatusCode::OK,
+        &json!({"items": changes, "silentServers": silent}),
+    ))
+}
+
+async fn of_one(Shared(history): Shared<History>, uri: Uri) -> Result<Response, Failure> {
+    Ok(reply::value(
+        StatusCode::OK,
+        &history.search(object(&uri)?).await?,
+    ))
+}
+
+impl History {
+    async fn search(&self, object: [String; 4]) -> Result<Vec<Value>, Status> {
+        let (turn, log) = (
+            Arc::clone(&self.turn).lock_owned().await,
+            Arc::clone(&self.audit.allowed),
+        );
+        let found = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            changes(&log, &object)
+        });
+        found
+            .await
+            .map_err(|err| Status::failure(Reason::InternalError, err.to_string()))
+    }
+}
+
+fn changes(log: &Log, object: &[String; 4]) -> Vec<Value> {
+    let [.., name] = object;
+    let needle = format!("\"name\":{}", json!(name));
+    let lines = log
+        .open()
+        .into_iter()
+        .flat_map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
+    let lines = lines
+        .flat_map(String::from_utf8)
+        .filter(|line| line.contains(&needle));
+    let mut found = VecDeque::new();
+    for event in lines.flat_map(|line| serde_json::from_str::<Value>(&line)) {
+        let is_about = FIELDS
+            .iter()
+            .zip(object)
+            .all(|(field, wanted)| text(&event, &format!("/objectRef/{field}")) == wanted);
+        let changed = at(&event, "/annotations").get(CHANGED);
+        let is_change = !matches!(text(&event, "/verb"), "get" | "list" | "watch")
+            && text(&event, "/responseStatus/message") != DRY_RUN
+            && changed.is_none_or(|fields| fields != "");
+        if !is_about || !is_change {
+            continue;
+        }
+        if found.len() == CHANGES_MAX {
+            found.pop_front();
+        }
+        found.push_back(json!({
+            "time": at(&event, "/stageTimestamp"),
+            "user": at(&event, "/user/username"),
+            "as": at(&event, "/impersonatedUser/username"),
+            "from": at(&event, "/sourceIPs/0"),
+            "verb": at(&event, "/verb"),
+            "subresource": at(&event, "/objectRef/subresource"),
+            "code": at(&event, "/responseStatus/code"),
+            "changed": changed,
+        }));
+    }
+    found.into()
+}

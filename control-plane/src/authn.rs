@@ -1,0 +1,245 @@
+//! Finds out who sends a request: a user by the record of a certificate, a ServiceAccount or an OIDC user by a
+//! token, and whom they act as. Each server that a request passes does so by itself.
+
+pub(crate) mod account;
+mod credential;
+mod impersonation;
+pub(crate) mod issuer;
+mod jwt;
+pub(crate) mod oidc;
+mod signing;
+
+pub(crate) mod users;
+
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::Response;
+use http::HeaderMap;
+use http::request::Parts;
+use skiff_api::{Millis, Reason};
+use skiff_engine::State;
+use skiff_store::Store;
+use tokio::sync::watch;
+
+use crate::audit::Entry;
+use crate::auth::{Identity, bearer, with_newest};
+use crate::handler::Gate;
+use crate::http::reply::{self, Refused, refuse};
+use crate::pki::Authorities;
+pub(crate) use credential::Credential;
+use credential::Known;
+use jwt::Jwt;
+use oidc::Oidc;
+
+/// How a request has come by its [`Identity`]. It has none of these if a certificate says it all.
+#[derive(Clone, Debug)]
+pub(crate) struct Caller {
+    /// What the client's certificate says, for the leader.
+    pub(crate) shown: Option<Identity>,
+    /// Who sends the request.
+    pub(crate) real: Arc<Credential>,
+    /// Whom they act as; mostly the same.
+    pub(crate) acting: Arc<Credential>,
+}
+
+/// Marks the answer to a request with a valid token: its connection is no stranger's.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Recognized;
+
+/// Verifies credentials. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Authenticator {
+    store: Store,
+    authorities: watch::Receiver<Arc<Authorities>>,
+    oidc: Option<Arc<Oidc>>,
+    tokens: Arc<Known>,
+    users: Arc<Known>,
+}
+
+impl Gate for Authenticator {
+    /// Whether a token was accepted.
+    type Held = bool;
+
+    async fn pass(&self, request: Request) -> Result<(Request, bool), Response> {
+        let shown = request.extensions().get::<Identity>();
+        if shown.is_some_and(|shown| users::record_of(shown).is_none())
+            && !impersonation::is_asked(request.headers())
+        {
+            return Ok((request, false));
+        }
+        let (mut parts, body) = request.into_parts();
+        match Box::pin(self.identify(&mut parts)).await {
+            Ok(by_token) => Ok((Request::from_parts(parts, body), by_token)),
+            Err(refused) => Err(reply::status(&refused)),
+        }
+    }
+
+    fn answered(by_token: bool, response: &mut Response) {
+        if by_token {
+            response.extensions_mut().insert(Recognized);
+        }
+    }
+}
+
+impl Authenticator {
+    /// The authenticator of a cluster with these CAs.
+    pub(crate) fn new(
+        store: Store,
+        authorities: watch::Receiver<Arc<Authorities>>,
+        oidc: Option<Oidc>,
+    ) -> Self {
+        Self {
+            store,
+            authorities,
+            oidc: oidc.map(Arc::new),
+            tokens: Arc::default(),
+            users: Arc::default(),
+        }
+    }
+
+    /// One with a CA of its own.
+    #[cfg(test)]
+    pub(crate) fn of_test(store: &Store) -> Self {
+        let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
+        Self::new(store.clone(), pki.unwrap().follow_authorities(), None)
+    }
+
+    /// The CAs as they are now.
+    pub(crate) fn authorities(&self) -> Arc<Authorities> {
+        Arc::clone(&self.authorities.borrow())
+    }
+
+    /// Gives a request its [`Identity`] and its [`Caller`]; returns whether they come from a token.
+    async fn identify(&self, parts: &mut Parts) -> Result<bool, Refused> {
+        let shown = parts.extensions.remove::<Identity>();
+        let real = match (&shown, bearer(&parts.headers)) {
+            (Some(shown), _) => {
+                with_newest(&self.store, |state| self.of_certificate(shown, state)).await?
+            }
+            (None, Some(token)) if jwt::may_be(token) => self.of_token(token).await?,
+            (None, _) if impersonation::is_asked(&parts.headers) => {
+                return Err(unauthorized("nobody is known to impersonate"));
+            }
+            (None, _) => return Ok(false),
+        };
+        let entry = Entry::of(&parts.extensions);
+        entry.sent_by(&real.identity);
+        let mut acting = Arc::clone(&real);
+        if impersonation::is_asked(&parts.headers) {
+            let wanted = impersonation::Wanted::read(&parts.headers)?;
+            acting = Arc::new(wanted.credential());
+            entry.acting_as(&acting.identity);
+            if parts.uri.path().starts_with("/skiff/") {
+                return Err(refuse(
+                    Reason::Forbidden,
+                    "paths below /skiff/ take no impersonation",
+                ));
+            }
+            with_newest(&self.store, |state| wanted.check(&real.identity, state)).await?;
+            parts.extensions.remove::<crate::credentials::KeyHash>();
+        }
+        let by_token = shown.is_none();
+        parts.extensions.insert(acting.identity.clone());
+        parts.extensions.insert(Caller {
+            shown,
+            real,
+            acting,
+        });
+        Ok(by_token)
+    }
+
+    fn of_certificate(&self, shown: &Identity, state: &State) -> Result<Arc<Credential>, Refused> {
+        let Some(name) = users::record_of(shown) else {
+            return Ok(Arc::new(shown.clone().into()));
+        };
+        let record = state
+            .get(&users::key(name))
+            .filter(|record| record.meta().deletion.is_none());
+        let record = record.ok_or_else(|| {
+            unauthorized(&format!(
+                "User {:?}: the certificate was revoked",
+                shown.user
+            ))
+        })?;
+        let version = record.revision().0;
+        let known = self.users.get(name, version);
+        let user = known.unwrap_or_else(|| self.users.keep(name, version, users::read(record)));
+        if user.has_expired(now()) {
+            user.check(state, now())?;
+        }
+        Ok(user)
+    }
+
+    /// What a token proves to the API.
+    ///
+    /// # Errors
+    /// 401 with the reason.
+    pub(crate) async fn of_token(&self, token: &str) -> Result<Arc<Credential>, Refused> {
+        // Both only grow: any change of keys makes another sum.
+        let version =
+            self.authorities.borrow().step() + self.oidc.as_ref().map_or(0, |oidc| oidc.epoch());
+        let credential = match self.tokens.get(token, version) {
+            Some(known) => known,
+            None => {
+                let (verified, _) = Box::pin(self.verify(token, &account::AUDIENCES)).await?;
+                self.tokens.keep(token, version, verified)
+            }
+        };
+        with_newest(&self.store, |state| credential.check(state, now())).await?;
+        Ok(credential)
+    }
+
+    /// What a token proves to one of some audiences, and to which of them.
+    ///
+    /// # Errors
+    /// 401 with the reason.
+    pub(crate) async fn verify<'a>(
+        &self,
+        token: &str,
+        audiences: &[&'a str],
+    ) -> Result<(Credential, Vec<&'a str>), Refused> {
+        let jwt = Jwt::parse(token).ok_or_else(|| unauthorized("invalid bearer token"))?;
+        let (verified, own) = match self.oidc.as_ref().filter(|oidc| oidc.has_issued(&jwt)) {
+            Some(oidc) => (oidc.verify(&jwt, now()).await, account::AUDIENCES.to_vec()),
+            None => (account::verify(&jwt, &self.authorities()), jwt.texts("aud")),
+        };
+        let credential =
+            verified.map_err(|why| unauthorized(&format!("invalid bearer token: {why}")))?;
+        let shared: Vec<&str> = audiences
+            .iter()
+            .copied()
+            .filter(|audience| own.contains(audience))
+            .collect();
+        if shared.is_empty() {
+            return Err(unauthorized(&format!(
+                "token audiences {own:?} is invalid for the target audiences {audiences:?}"
+            )));
+        }
+        with_newest(&self.store, |state| credential.check(state, now())).await?;
+        Ok((credential, shared))
+    }
+
+    /// Whether the sender of a long request is still who they were, expiry apart.
+    pub(crate) fn upholds(&self, caller: &Caller, headers: &HeaderMap, state: &State) -> bool {
+        let real = &caller.real;
+        let is_trusted =
+            |signer: &Vec<u8>| self.authorities().public_keys().any(|key| key == *signer);
+        let may_act = || {
+            impersonation::Wanted::read(headers)
+                .and_then(|wanted| wanted.check(&real.identity, state))
+                .is_ok()
+        };
+        real.revoked_by(state, now()).is_none()
+            && real.signer.as_ref().is_none_or(is_trusted)
+            && (!impersonation::is_asked(headers) || may_act())
+    }
+}
+
+fn unauthorized(why: &str) -> Refused {
+    refuse(Reason::Unauthorized, format!("Unauthorized: {why}"))
+}
+
+fn now() -> Millis {
+    jiff::Timestamp::now().into()
+}

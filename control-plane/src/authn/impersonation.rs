@@ -1,0 +1,120 @@
+//! Requests as somebody else: `kubectl --as`. Each header takes the right to `impersonate` its value.
+
+use std::collections::BTreeMap;
+
+use http::HeaderMap;
+use skiff_api::Reason;
+use skiff_engine::State;
+use skiff_engine::rbac::Action;
+use skiff_engine::service_account::USER_PREFIX;
+
+use super::{Credential, account};
+use crate::auth::{Identity, What, Who, authorize};
+use crate::http::query::percent_decode;
+use crate::http::reply::{Refused, refuse};
+
+const PREFIX: &str = "impersonate-";
+const GROUP: &str = "authentication.k8s.io";
+
+/// Whether a request asks for an answer as somebody else.
+pub(super) fn is_asked(headers: &HeaderMap) -> bool {
+    headers.keys().any(|name| name.as_str().starts_with(PREFIX))
+}
+
+/// Whom a request wants to act as.
+#[derive(Default)]
+pub(super) struct Wanted<'a> {
+    user: &'a str,
+    uid: Option<&'a str>,
+    groups: Vec<&'a str>,
+    extra: BTreeMap<String, Vec<String>>,
+}
+
+impl<'a> Wanted<'a> {
+    /// Reads the headers; 400 for one that cannot be read, and without a user.
+    pub(super) fn read(headers: &'a HeaderMap) -> Result<Self, Refused> {
+        let mut wanted = Self::default();
+        for (name, value) in headers {
+            let Some(field) = name.as_str().strip_prefix(PREFIX) else {
+                continue;
+            };
+            let extra = field.strip_prefix("extra-").and_then(percent_decode);
+            match (field, extra, str::from_utf8(value.as_bytes())) {
+                ("user", _, Ok(user)) if wanted.user.is_empty() => wanted.user = user,
+                ("uid", _, Ok(uid)) if wanted.uid.is_none() => wanted.uid = Some(uid),
+                ("group", _, Ok(group)) => wanted.groups.push(group),
+                (_, Some(key), Ok(value)) => wanted
+                    .extra
+                    .entry(key.into())
+                    .or_default()
+                    .push(value.into()),
+                _ => {
+                    return Err(refuse(
+                        Reason::BadRequest,
+                        format!("the header {name} is unknown, repeated or not UTF-8"),
+                    ));
+                }
+            }
+        }
+        if wanted.user.is_empty() {
+            return Err(refuse(
+                Reason::BadRequest,
+                "impersonation needs a user: Impersonate-User, or kubectl --as",
+            ));
+        }
+        Ok(wanted)
+    }
+
+    /// The namespace and name, if the user is a ServiceAccount.
+    fn account(&self) -> Option<(&'a str, &'a str)> {
+        let parts = self.user.strip_prefix(USER_PREFIX)?.split_once(':');
+        parts.filter(|(namespace, name)| {
+            !namespace.is_empty() && !name.is_empty() && !name.contains(':')
+        })
+    }
+
+    /// Refuses with 403 whoever may not be all of this.
+    pub(super) fn check(&self, real: &Identity, state: &State) -> Result<(), Refused> {
+        let demand =
+            |namespace: &str, group: &str, resource: &str, subresource: &str, name: &str| {
+                let action = Action {
+                    subresource,
+                    ..Action::new("impersonate", group, resource, Some(name))
+                };
+                authorize(&Who::known(real), &What::Action(namespace, action), state)
+            };
+        match self.account() {
+            Some((namespace, name)) => demand(namespace, "", "serviceaccounts", "", name)?,
+            None => demand("", "", "users", "", self.user)?,
+        }
+        self.groups
+            .iter()
+            .try_for_each(|group| demand("", "", "groups", "", group))?;
+        self.uid
+            .iter()
+            .try_for_each(|uid| demand("", GROUP, "uids", "", uid))?;
+        for (key, values) in &self.extra {
+            values
+                .iter()
+                .try_for_each(|value| demand("", GROUP, "userextras", key, value))?;
+        }
+        Ok(())
+    }
+
+    /// Who that is.
+    pub(super) fn credential(&self) -> Credential {
+        let groups = self.groups.iter().copied();
+        let identity = match self.account() {
+            Some((namespace, name)) if self.groups.is_empty() => account::identity(namespace, name),
+            None if self.user == "system:anonymous" && self.groups.is_empty() => {
+                Identity::anonymous()
+            }
+            Some(_) | None => Identity::authenticated(self.user, groups),
+        };
+        Credential {
+            uid: self.uid.unwrap_or("").to_owned(),
+            extra: self.extra.clone(),
+            ..identity.into()
+        }
+    }
+}

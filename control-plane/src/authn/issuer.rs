@@ -1,0 +1,139 @@
+//! The leader's loop for what takes the CA's key: certificates for approved requests, tokens for Secrets of the
+//! type `kubernetes.io/service-account-token`. It also removes what has expired.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::json;
+use skiff_api::json::{annotation, entries, text};
+use skiff_api::{Key, Kind, Object};
+use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_store::Store;
+use skiff_store::watch::{Interest, WatchHub};
+
+use super::account::{self, Claims};
+use super::jwt::Jwt;
+use super::{now, signing, users};
+use crate::loops::{BATCH, RESYNC};
+use crate::pki::{Authorities, Pki};
+
+const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
+const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
+
+/// Runs until it is dropped.
+pub(crate) async fn run(store: Store, hub: WatchHub, pki: Arc<Pki>) {
+    let mut succession = pki.follow_authorities();
+    loop {
+        let authorities = Arc::clone(&succession.borrow_and_update());
+        tokio::select! {
+        _ = follow(&store, &hub, &authorities) => {}
+        Ok(()) = succession.changed() => {}
+        () = tokio::time::sleep(RESYNC) => {}
+        }
+    }
+}
+
+/// Looks at everything, then at each change, until a watch ends.
+async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Option<()> {
+    let state = store.state();
+    let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
+    let (mut requests, mut secrets, mut accounts) = (
+        watch(Kind::CertificateSigningRequest)?,
+        watch(Kind::Secret)?,
+        watch(Kind::ServiceAccount)?,
+    );
+    let all = state
+        .list(Kind::CertificateSigningRequest, None)
+        .chain(state.list(Kind::Secret, None));
+    let mut writes = plan(all, &state, authorities);
+    // A new leader may not have followed a change of the CA yet.
+    if crate::succession::Succession::read(&state)
+        .is_none_or(|told| told.step <= authorities.step())
+    {
+        writes.extend(users::sweep(&state, &authorities.hashes(), now()));
+    }
+    drop(state);
+    loop {
+        for some in writes.chunks(BATCH) {
+            drop(crate::loops::propose(store, some.to_vec()).await);
+        }
+        let change = tokio::select! {
+        change = requests.next() => change?,
+        change = secrets.next() => change?,
+        change = accounts.next() => change?,
+        };
+        let (state, key) = (store.state(), change.key());
+        writes = match key.kind {
+            Kind::ServiceAccount => plan(
+                state.list(Kind::Secret, Some(&key.namespace)),
+                &state,
+                authorities,
+            ),
+            _ => plan(state.get(key).into_iter(), &state, authorities),
+        };
+    }
+}
+
+fn plan<'a>(
+    objects: impl Iterator<Item = &'a Object>,
+    state: &State,
+    authorities: &Authorities,
+) -> Vec<Write> {
+    let mut stamper = Stamper::new(now(), rand::random());
+    let writes = objects.filter_map(|object| match object.kind() {
+        Kind::Secret => token_secret(object, state, authorities),
+        _ => signing::plan(object, authorities.signing(), &mut stamper),
+    });
+    writes.collect()
+}
+
+/// Fills a Secret with a token that lasts as long as it does. It goes with its account.
+fn token_secret(secret: &Object, state: &State, authorities: &Authorities) -> Option<Write> {
+    #[derive(serde::Deserialize)]
+    struct Typed<'a> {
+        r#type: &'a str,
+    }
+    let typed: Typed<'_> = serde_json::from_slice(secret.body()).ok()?;
+    if typed.r#type != "kubernetes.io/service-account-token" {
+        return None;
+    }
+    let (mut draft, namespace) = (Draft::of(secret), &secret.key().namespace);
+    let account = state.get(&Key::new(
+        Kind::ServiceAccount,
+        namespace,
+        annotation(&draft.value, ACCOUNT_NAME),
+    ));
+    let uid = annotation(&draft.value, ACCOUNT_UID);
+    if !uid.is_empty() && account.is_none_or(|account| account.meta().uid.as_str() != uid) {
+        return Some(Write::remove(secret));
+    }
+    let account = account?;
+    let is_valid = |token: &String| {
+        let verified = Jwt::parse(token).and_then(|jwt| account::verify(&jwt, authorities).ok());
+        verified.is_some_and(|credential| credential.check(state, now()).is_ok())
+    };
+    let kept = STANDARD.decode(text(&draft.value, "/data/token")).ok();
+    let kept = kept
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .filter(is_valid);
+    let claims = Claims {
+        account,
+        bound: Some(secret),
+        audiences: &[account::ISSUER],
+        until: None,
+    };
+    let token = kept.or_else(|| claims.sign(authorities.signing(), now()))?;
+    let ours = [
+        ("token", token),
+        ("ca.crt", authorities.bundle()),
+        ("namespace", namespace.to_string()),
+    ];
+    let ours = ours.map(|(key, text)| (key, json!(STANDARD.encode(text))));
+    let data = entries(&draft.value, "/data")
+        .map(|(key, value)| (key, value.clone()))
+        .chain(ours)
+        .collect();
+    draft.annotate(ACCOUNT_UID, Some(account.meta().uid.as_str()));
+    draft.with("data", data).write()
+}

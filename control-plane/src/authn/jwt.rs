@@ -1,0 +1,127 @@
+//! JSON Web Tokens in compact form (RFC 7519), signed with RS256 or ES256. The key decides the algorithm.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
+use serde_json::Value;
+use skiff_api::Millis;
+use skiff_api::json::{text, texts};
+
+/// The longest token. Those of users in hundreds of groups have some kilobytes.
+const BYTES_MAX: usize = 16 << 10;
+
+/// A token, not verified yet.
+pub(super) struct Jwt<'a> {
+    header: Value,
+    pub(super) claims: Value,
+    signed: &'a str,
+    signature: Vec<u8>,
+}
+
+/// A key that verifies tokens.
+pub(super) enum PublicKey {
+    Rsa(RsaPublicKeyComponents<Vec<u8>>),
+    /// An uncompressed point of P-256.
+    P256(Vec<u8>),
+}
+
+impl PublicKey {
+    /// Reads a JSON Web Key (RFC 7517).
+    pub(super) fn of_jwk(jwk: &Value) -> Option<Self> {
+        let number = |at| decode(text(jwk, at).trim_end_matches('='));
+        match (text(jwk, "/use"), text(jwk, "/kty"), text(jwk, "/crv")) {
+            ("" | "sig", "RSA", _) => {
+                let n = number("/n")?
+                    .into_iter()
+                    .skip_while(|byte| *byte == 0)
+                    .collect();
+                Some(Self::Rsa(RsaPublicKeyComponents {
+                    n,
+                    e: number("/e")?,
+                }))
+            }
+            ("" | "sig", "EC", "P-256") => {
+                Some(Self::P256([vec![4], number("/x")?, number("/y")?].concat()))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Whether a bearer token begins with a JSON object. Join tokens begin with hex digits.
+pub(super) fn may_be(token: &str) -> bool {
+    token.starts_with("ey") || token.starts_with("ew")
+}
+
+/// Makes a token; `None` if signing fails.
+pub(super) fn sign<S: AsRef<[u8]>>(
+    header: &Value,
+    claims: &Value,
+    sign: impl FnOnce(&[u8]) -> Option<S>,
+) -> Option<String> {
+    let signed = [header, claims]
+        .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+        .join(".");
+    Some(format!(
+        "{signed}.{}",
+        URL_SAFE_NO_PAD.encode(sign(signed.as_bytes())?)
+    ))
+}
+
+impl<'a> Jwt<'a> {
+    pub(super) fn parse(token: &'a str) -> Option<Self> {
+        let (signed, signature) = token
+            .rsplit_once('.')
+            .filter(|_| token.len() <= BYTES_MAX)?;
+        let (header, claims) = signed.split_once('.')?;
+        let json = |part| serde_json::from_slice(&decode(part)?).ok();
+        Some(Self {
+            header: json(header)?,
+            claims: json(claims)?,
+            signed,
+            signature: decode(signature)?,
+        })
+    }
+
+    pub(super) fn is_signed_by(&self, key: &PublicKey) -> bool {
+        let message = self.signed.as_bytes();
+        let verified = match (key, text(&self.header, "/alg")) {
+            (PublicKey::Rsa(key), "RS256") => {
+                key.verify(&RSA_PKCS1_2048_8192_SHA256, message, &self.signature)
+            }
+            (PublicKey::P256(point), "ES256") => {
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point)
+                    .verify(message, &self.signature)
+            }
+            _ => return false,
+        };
+        verified.is_ok() && self.header.get("crit").is_none()
+    }
+
+    /// A claim that is a text.
+    pub(super) fn text(&self, claim: &str) -> Option<&str> {
+        self.claims.get(claim)?.as_str()
+    }
+
+    /// A claim that is a text or a list of them.
+    pub(super) fn texts(&self, claim: &str) -> Vec<&str> {
+        let listed = self
+            .claims
+            .get(claim)
+            .into_iter()
+            .flat_map(|list| texts(list, ""));
+        listed.chain(self.text(claim)).collect()
+    }
+
+    /// A claim that is a time.
+    #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
+    pub(super) fn time(&self, claim: &str) -> Option<Millis> {
+        Some(Millis((self.claims.get(claim)?.as_f64()? * 1000.0) as i64))
+    }
+}
+
+fn decode(part: &str) -> Option<Vec<u8>> {
+    URL_SAFE_NO_PAD.decode(part).ok()
+}

@@ -1,0 +1,226 @@
+//! ID tokens of an OpenID Connect issuer, with the settings of Kubernetes' `--oidc-…` flags. The issuer's keys are
+//! fetched when a token needs them, and stay in use while it cannot be reached.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use http::Method;
+use serde_json::Value;
+use skiff_api::Millis;
+use skiff_api::json::{items, text};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::jwt::{Jwt, PublicKey};
+use super::{Credential, users};
+use crate::auth::Identity;
+use crate::https::{self, Https};
+
+/// Tokens with an unknown signature have the issuer asked at most so often: anybody can send one.
+const ASK_AGAIN: Duration = Duration::from_secs(5);
+/// Keys are fetched anew at this age, so that a withdrawn one ends.
+const KEYS_AGE_MAX: Duration = Duration::from_secs(3600);
+/// How long the issuer may take.
+const FETCH_MAX: Duration = Duration::from_secs(5);
+/// How far the issuer's clock may be ahead.
+const SKEW_MAX: Duration = Duration::from_secs(60);
+
+/// Whose ID tokens a server accepts, and how it reads them.
+#[derive(Clone, Debug, Default)]
+pub struct OidcConfig {
+    /// The issuer's URL, exactly as its tokens have it.
+    pub issuer: String,
+    /// The audience that tokens must have.
+    pub client_id: String,
+    /// The CAs of the issuer's certificate; by default those that this machine trusts.
+    pub ca_file: Option<PathBuf>,
+    /// The claim with the user's name.
+    pub username_claim: String,
+    /// What comes before that name; `-` for nothing. By default `ISSUER#`, unless the claim is `email`.
+    pub username_prefix: Option<String>,
+    /// The claim with the user's groups.
+    pub groups_claim: Option<String>,
+    /// What comes before each group.
+    pub groups_prefix: String,
+    /// Claims that a token must have, with their values.
+    pub required_claims: Vec<(String, String)>,
+}
+
+/// An issuer and its keys.
+pub(crate) struct Oidc {
+    config: OidcConfig,
+    https: Https,
+    keys: RwLock<Vec<PublicKey>>,
+    /// How often keys were fetched.
+    epoch: AtomicU64,
+    /// When the issuer was asked last. Held while it is asked.
+    asked: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Oidc {
+    /// Checks the settings. The issuer is not asked yet.
+    pub(crate) fn new(config: OidcConfig) -> Result<Self, String> {
+        if !config.issuer.starts_with("https://") {
+            return Err("--oidc-issuer-url must begin with https://".to_owned());
+        }
+        let own = config
+            .ca_file
+            .as_ref()
+            .map(std::fs::read_to_string)
+            .transpose();
+        let own = own.map_err(|err| format!("read --oidc-ca-file: {err}"))?;
+        let roots = https::roots(own.as_deref()).filter(|roots| !roots.is_empty());
+        let roots = roots.ok_or("no CA to trust the OIDC issuer by: give --oidc-ca-file in PEM, or install ca-certificates")?;
+        let https = Https::new(roots).map_err(|err| err.to_string())?;
+        Ok(Self {
+            config,
+            https,
+            keys: RwLock::default(),
+            epoch: AtomicU64::default(),
+            asked: Arc::default(),
+        })
+    }
+
+    /// Grows whenever the keys may have changed. Old keys are fetched anew meanwhile.
+    pub(super) fn epoch(self: &Arc<Self>) -> u64 {
+        if let Ok(mut asked) = self.asked.try_lock()
+            && asked.is_some_and(|at| at.elapsed() > KEYS_AGE_MAX)
+        {
+            *asked = None;
+            let this = Arc::clone(self);
+            tokio::spawn(async move { this.refresh().await });
+        }
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    /// Whether a token says that it is of this issuer.
+    pub(super) fn has_issued(&self, jwt: &Jwt<'_>) -> bool {
+        jwt.text("iss") == Some(&self.config.issuer)
+    }
+
+    /// What a token proves.
+    pub(super) async fn verify(
+        self: &Arc<Self>,
+        jwt: &Jwt<'_>,
+        now: Millis,
+    ) -> Result<Credential, String> {
+        let is_signed = || {
+            self.keys
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .iter()
+                .any(|key| jwt.is_signed_by(key))
+        };
+        if !is_signed() {
+            self.refresh().await;
+            if !is_signed() {
+                return Err(
+                    "no known key of the OIDC issuer has signed it with RS256 or ES256".to_owned(),
+                );
+            }
+        }
+        self.config.read(jwt, now)
+    }
+
+    async fn refresh(self: &Arc<Self>) {
+        let mut asked = Arc::clone(&self.asked).lock_owned().await;
+        if asked.is_some_and(|at| at.elapsed() < ASK_AGAIN) {
+            return;
+        }
+        let this = Arc::clone(self);
+        // A task of its own: a client that hangs up does not end it.
+        let fetching = tokio::spawn(async move {
+            match timeout(FETCH_MAX, this.fetch())
+                .await
+                .unwrap_or_else(|late| Err(late.to_string()))
+            {
+                Ok(keys) => {
+                    *this.keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+                    this.epoch.fetch_add(1, Ordering::Release);
+                }
+                Err(why) => tracing::warn!(why, "cannot fetch the keys of the OIDC issuer"),
+            }
+            *asked = Some(Instant::now());
+        });
+        drop(fetching.await);
+    }
+
+    async fn fetch(&self) -> Result<Vec<PublicKey>, String> {
+        let issuer = &self.config.issuer;
+        let about = self
+            .get(&format!(
+                "{}/.well-known/openid-configuration",
+                issuer.trim_end_matches('/')
+            ))
+            .await?;
+        if text(&about, "/issuer") != issuer {
+            return Err(format!("it calls itself {:?}", text(&about, "/issuer")));
+        }
+        let set = self.get(text(&about, "/jwks_uri")).await?;
+        Ok(items(&set, "/keys")
+            .iter()
+            .filter_map(PublicKey::of_jwk)
+            .collect())
+    }
+
+    async fn get(&self, url: &str) -> Result<Value, String> {
+        let answer = self
+            .https
+            .send(Method::GET, url, String::new())
+            .await
+            .map_err(|why| why.0)?;
+        if !answer.status().is_success() {
+            return Err(format!("{url} answers {}", answer.status()));
+        }
+        serde_json::from_slice(answer.body()).map_err(|err| format!("{url}: {err}"))
+    }
+}
+
+impl OidcConfig {
+    /// The user of a token whose signature is verified. An issuer gives no name or group of the cluster's own.
+    fn read(&self, jwt: &Jwt<'_>, now: Millis) -> Result<Credential, String> {
+        let is_email = self.username_claim == "email";
+        let name = jwt.text(&self.username_claim).unwrap_or("");
+        let checks = [
+            ("aud", jwt.texts("aud").contains(&&*self.client_id)),
+            ("exp", jwt.time("exp").is_some()),
+            (
+                "nbf",
+                jwt.time("nbf")
+                    .is_none_or(|from| from <= now.after(SKEW_MAX)),
+            ),
+            (
+                "email_verified",
+                !is_email || jwt.claims.get("email_verified").is_none_or(|is| is == true),
+            ),
+            (&self.username_claim, !name.is_empty()),
+        ];
+        let required = self
+            .required_claims
+            .iter()
+            .map(|(claim, value)| (&**claim, jwt.text(claim) == Some(value)));
+        if let Some((claim, _)) = checks.into_iter().chain(required).find(|(_, holds)| !holds) {
+            return Err(format!("its claim {claim:?} is missing or wrong"));
+        }
+        let user = match self.username_prefix.as_deref() {
+            None if !is_email => format!("{}#{name}", self.issuer),
+            None | Some("-") => name.to_owned(),
+            Some(prefix) => format!("{prefix}{name}"),
+        };
+        users::check_name(&user)?;
+        let groups = self.groups_claim.iter().flat_map(|claim| jwt.texts(claim));
+        let groups: Vec<String> = groups
+            .map(|group| format!("{}{group}", self.groups_prefix))
+            .collect();
+        let groups = groups
+            .iter()
+            .map(String::as_str)
+            .filter(|group| users::check_name(group).is_ok());
+        Ok(Credential {
+            until: jwt.time("exp"),
+            ..Identity::authenticated(&user, groups).into()
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! `POST /skiff/v1/users`: a kubeconfig with a new certificate. The key is in the answer and nowhere else.
+
+use std::time::Duration;
+
+use axum::extract::State as Shared;
+use axum::response::Response;
+use bytes::Bytes;
+use http::Extensions;
+use serde::Deserialize;
+use serde_json::json;
+use skiff_api::{Kind, Reason, Status};
+use skiff_engine::Write;
+
+use super::{Cluster, answer, stamper};
+use crate::audit::Entry;
+use crate::auth::MASTERS;
+use crate::authn::users;
+use crate::join::{Failure, read};
+use crate::members::{self, urls, write_format};
+use crate::pki::kubeconfig;
+
+/// No CA lives longer.
+const LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Wanted {
+    name: String,
+    groups: Vec<String>,
+    ttl_seconds: u64,
+    /// The URL that the kubeconfig leads to.
+    server: String,
+}
+
+pub(super) async fn add(
+    Shared(cluster): Shared<Cluster>,
+    extensions: Extensions,
+    body: Bytes,
+) -> Result<Response, Failure> {
+    cluster.must_lead()?;
+    let Wanted {
+        name,
+        groups,
+        ttl_seconds,
+        server,
+    } = read(&body)?;
+    let bad = |why: String| Status::failure(Reason::BadRequest, why);
+    let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
+    let others = groups.iter().copied().filter(|group| *group != MASTERS);
+    others
+        .chain([&*name])
+        .try_for_each(users::check_name)
+        .map_err(bad)?;
+    let life = Duration::from_secs(ttl_seconds);
+    if life.is_zero() || life > LIFE_MAX {
+        return Err(bad("a certificate lives between a second and ten years".to_owned()).into());
+    }
+    let members = members::of(&cluster.store().state());
+    if write_format(&members) < Kind::Role.info().since {
+        return Err(
+            bad("a server is of a version without users; upgrade it first".to_owned()).into(),
+        );
+    }
+    let authorities = cluster.0.pki.authorities();
+    let record = users::record(&name, &groups, life, authorities.signing(), &mut stamper());
+    let issued = authorities
+        .signing()
+        .issue_client(&name, &record.key().name, life);
+    let (certificate, key) =
+        issued.map_err(|err| Status::failure(Reason::InternalError, err.to_string()))?;
+    Entry::of(&extensions).remark(format!("user {name:?} in the groups {groups:?}"));
+    let expires = record.meta().created.after(life).rfc3339();
+    cluster.propose(vec![Write::create(record)]).await?;
+    let kubeconfig = kubeconfig::render(
+        &name,
+        &server,
+        &urls(&members),
+        &authorities.bundle(),
+        &certificate,
+        &key,
+    );
+    answer(&json!({"kubeconfig": kubeconfig, "expires": expires}))
+}

@@ -1,0 +1,186 @@
+//! Role-based access control, as <https://kubernetes.io/docs/reference/access-authn-authz/rbac/> describes it.
+//! The state keeps a [`Policy`] beside its roles and bindings, so a decision parses and allocates nothing.
+
+mod built_in;
+mod escalation;
+mod rule;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use imbl::OrdMap;
+use serde_json::Value;
+use skiff_api::json::{items, text};
+use skiff_api::{Key, Kind, Object};
+
+pub use built_in::built_in;
+pub use escalation::escalation;
+pub use rule::{Action, Rule};
+
+use crate::service_account;
+
+/// The API group of roles and bindings.
+pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
+
+/// Whose rights are asked for.
+#[derive(Clone, Copy, Debug)]
+pub struct Subject<'a> {
+    /// The user's name.
+    pub user: &'a str,
+    /// All of the user's groups.
+    pub groups: &'a [String],
+}
+
+/// The rules of all roles, and to whom they are granted.
+#[derive(Clone, Debug, Default)]
+pub struct Policy {
+    roles: OrdMap<Key, Arc<[Rule]>>,
+    /// By namespace. The empty name stands for the whole cluster.
+    grants: OrdMap<Arc<str>, Grants>,
+}
+
+/// The grants of one namespace, by the name of their subject.
+#[derive(Clone, Debug, Default)]
+struct Grants {
+    users: OrdMap<Arc<str>, Arc<Vec<Grant>>>,
+    groups: OrdMap<Arc<str>, Arc<Vec<Grant>>>,
+}
+
+/// A binding and the role that it names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Grant {
+    /// The RoleBinding or ClusterRoleBinding.
+    pub binding: Key,
+    /// The Role or ClusterRole. It need not exist.
+    pub role: Key,
+}
+
+impl Policy {
+    /// The grant that allows an action in a namespace, or in the whole cluster for the empty name.
+    #[must_use]
+    pub fn allows(&self, who: Subject<'_>, namespace: &str, action: &Action<'_>) -> Option<&Grant> {
+        self.grants(who, namespace)
+            .find(|grant| self.rules_of(grant).any(|rule| rule.allows(action)))
+    }
+
+    /// Every rule that somebody holds in a namespace.
+    pub fn rules(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Rule> {
+        self.grants(who, namespace)
+            .flat_map(|grant| self.rules_of(grant))
+    }
+
+    /// Kubernetes' words for the first role that somebody is bound to and that does not exist.
+    #[must_use]
+    pub fn missing_role(&self, who: Subject<'_>, namespace: &str) -> Option<String> {
+        let mut roles = self.grants(who, namespace).map(|grant| &grant.role);
+        let role = roles.find(|role| !self.roles.contains_key(*role))?;
+        Some(format!(
+            "{}.{GROUP} {:?} not found",
+            role.kind.info().singular,
+            role.name
+        ))
+    }
+
+    fn grants(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Grant> {
+        let own = self.grants.get(namespace).filter(|_| !namespace.is_empty());
+        let places = self.grants.get("").into_iter().chain(own);
+        places.flat_map(move |place| {
+            let of_groups = who
+                .groups
+                .iter()
+                .filter_map(|group| place.groups.get(group.as_str()));
+            place
+                .users
+                .get(who.user)
+                .into_iter()
+                .chain(of_groups)
+                .flat_map(|grants| grants.iter())
+        })
+    }
+
+    fn rules_of(&self, grant: &Grant) -> impl Iterator<Item = &Rule> {
+        self.roles
+            .get(&grant.role)
+            .into_iter()
+            .flat_map(|rules| rules.iter())
+    }
+
+    /// Whether objects of a kind are part of the policy.
+    #[must_use]
+    pub const fn has(kind: Kind) -> bool {
+        is_role(kind) || matches!(kind, Kind::RoleBinding | Kind::ClusterRoleBinding)
+    }
+
+    /// Adds a role or a binding.
+    pub(crate) fn insert(&mut self, object: &Object) {
+        if is_role(object.kind()) {
+            self.roles
+                .insert(object.key().clone(), Rule::all(&object.to_value()).into());
+        } else {
+            self.change_grants(object, |grants, grant| {
+                if grants.last() != Some(grant) {
+                    grants.push(grant.clone());
+                }
+            });
+        }
+    }
+
+    /// Takes a role or a binding out.
+    pub(crate) fn remove(&mut self, object: &Object) {
+        if is_role(object.kind()) {
+            self.roles.remove(object.key());
+        } else {
+            self.change_grants(object, |grants, grant| {
+                grants.retain(|other| other != grant)
+            });
+        }
+    }
+
+    /// Changes the grants of each subject of a binding.
+    fn change_grants(&mut self, binding: &Object, change: fn(&mut Vec<Grant>, &Grant)) {
+        let (value, namespace) = (binding.to_value(), &binding.key().namespace);
+        let grant = Grant {
+            binding: binding.key().clone(),
+            role: role_of(&value, namespace),
+        };
+        let place = self.grants.entry(Arc::clone(namespace)).or_default();
+        for subject in items(&value, "/subjects") {
+            let name = text(subject, "/name");
+            let (subjects, name): (_, Arc<str>) =
+                match (text(subject, "/kind"), text(subject, "/namespace")) {
+                    ("User", _) => (&mut place.users, name.into()),
+                    ("Group", _) => (&mut place.groups, name.into()),
+                    ("ServiceAccount", "") => (
+                        &mut place.users,
+                        service_account::user(namespace, name).into(),
+                    ),
+                    ("ServiceAccount", home) => {
+                        (&mut place.users, service_account::user(home, name).into())
+                    }
+                    _ => continue,
+                };
+            let grants = subjects.entry(Arc::clone(&name)).or_default();
+            change(Arc::make_mut(grants), &grant);
+            if grants.is_empty() {
+                subjects.remove(&name);
+            }
+        }
+        if place.users.is_empty() && place.groups.is_empty() {
+            self.grants.remove(namespace);
+        }
+    }
+}
+
+const fn is_role(kind: Kind) -> bool {
+    matches!(kind, Kind::Role | Kind::ClusterRole)
+}
+
+/// The role that a binding in a namespace names.
+fn role_of(binding: &Value, namespace: &str) -> Key {
+    let kind = match text(binding, "/roleRef/kind") {
+        "ClusterRole" => Kind::ClusterRole,
+        _ => Kind::Role,
+    };
+    Key::new(kind, namespace, text(binding, "/roleRef/name"))
+}

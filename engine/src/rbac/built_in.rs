@@ -1,0 +1,120 @@
+//! The roles and bindings that every cluster has. `roles.txt` has their rules.
+
+use serde_json::json;
+use skiff_api::{Key, Kind, json::annotation};
+
+use super::{GROUP, Rule};
+use crate::{Draft, Stamper, State, Write};
+
+/// Roles that are made of others, each with the role that it is a part of.
+const AGGREGATED: [(&str, Option<&str>); 3] = [
+    ("view", Some("edit")),
+    ("edit", Some("admin")),
+    ("admin", None),
+];
+/// Roles, and the group that a binding of the same name gives them to.
+const BOUND: [(&str, &str); 3] = [
+    ("cluster-admin", "system:masters"),
+    ("system:basic-user", "system:authenticated"),
+    ("system:discovery", "system:authenticated"),
+];
+/// With `false`, a role keeps the rules that an administrator gave it.
+const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
+
+/// The writes that add missing roles, rules and bindings.
+pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
+    let is_missing = |kind, name| state.get(&Key::cluster(kind, name)).is_none();
+    let mut drafts = Vec::new();
+    for (name, mut rules) in roles() {
+        let key = Key::cluster(Kind::ClusterRole, name);
+        let had = state
+            .policy()
+            .roles
+            .get(&key)
+            .map_or(&[][..], |rules| rules);
+        rules.retain(|rule| !had.contains(rule));
+        let draft = match state.get(&key) {
+            Some(old) if rules.is_empty() || annotation(&old.to_value(), AUTOUPDATE) == "false" => {
+                continue;
+            }
+            Some(old) => Draft::of(old),
+            None => draft(
+                key.kind,
+                name,
+                name.strip_prefix("system:aggregate-to-"),
+                stamper,
+            ),
+        };
+        drafts.push(draft.with("rules", json!([had, &rules].concat())));
+    }
+    for (name, part_of) in AGGREGATED {
+        if is_missing(Kind::ClusterRole, name) {
+            let rule = json!({"clusterRoleSelectors": [{"matchLabels": {label(name): "true"}}]});
+            drafts.push(
+                draft(Kind::ClusterRole, name, part_of, stamper).with("aggregationRule", rule),
+            );
+        }
+    }
+    for (name, group) in BOUND {
+        if is_missing(Kind::ClusterRoleBinding, name) {
+            let binding = draft(Kind::ClusterRoleBinding, name, None, stamper)
+                .with(
+                    "roleRef",
+                    json!({"apiGroup": GROUP, "kind": "ClusterRole", "name": name}),
+                )
+                .with(
+                    "subjects",
+                    json!([{"apiGroup": GROUP, "kind": "Group", "name": group}]),
+                );
+            drafts.push(binding);
+        }
+    }
+    drafts.into_iter().filter_map(Draft::write).collect()
+}
+
+/// The label of the parts of an aggregated role.
+fn label(role: &str) -> String {
+    format!("{GROUP}/aggregate-to-{role}")
+}
+
+fn draft(kind: Kind, name: &str, part_of: Option<&str>, stamper: &mut Stamper) -> Draft {
+    let own = ("kubernetes.io/bootstrapping".to_owned(), "rbac-defaults");
+    let labels = part_of
+        .map(|role| (label(role), "true"))
+        .into_iter()
+        .chain([own]);
+    Draft::new(kind, "", name, stamper)
+        .with_meta("labels", labels.collect())
+        .with_meta("annotations", json!({AUTOUPDATE: "true"}))
+}
+
+fn roles() -> impl Iterator<Item = (&'static str, Vec<Rule>)> {
+    let roles = include_str!("roles.txt").split("\n\n").skip(1);
+    roles
+        .filter_map(|role| role.split_once('\n'))
+        .map(|(name, rules)| (name, rules.lines().map(rule).collect()))
+}
+
+fn rule(line: &str) -> Rule {
+    let mut cells = line.split('|').map(str::trim);
+    let [verbs, group, things] = [(); 3].map(|()| cells.next().unwrap_or_default());
+    let words = |cell: &str| cell.split(' ').map(str::to_owned).collect();
+    let verbs = verbs
+        .replace("read", "get list watch")
+        .replace("write", "create delete deletecollection patch update");
+    let rule = Rule {
+        verbs: words(&verbs),
+        ..Rule::default()
+    };
+    match group {
+        "/" => Rule {
+            non_resource_urls: words(things),
+            ..rule
+        },
+        _ => Rule {
+            api_groups: words(group),
+            resources: words(things),
+            ..rule
+        },
+    }
+}

@@ -1,0 +1,155 @@
+//! One rule of a role, and the actions that it allows.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skiff_api::json::items;
+
+/// What somebody wants to do. A `*` here is a word like any other: only a `*` in a rule allows it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Action<'a> {
+    /// `get`, `create`, `impersonate`; for a path, the HTTP method in lower case.
+    pub verb: &'a str,
+    /// The API group; empty for the core group.
+    pub group: &'a str,
+    /// The plural of a kind.
+    pub resource: &'a str,
+    /// Empty for the object itself.
+    pub subresource: &'a str,
+    /// The object, if the request is about one.
+    pub name: Option<&'a str>,
+    /// A non-resource URL. With one, only the verb counts beside it.
+    pub path: Option<&'a str>,
+}
+
+impl<'a> Action<'a> {
+    /// What only an administrator may do.
+    pub const ANY: Self = Self::new("*", "*", "*", None);
+
+    /// An action on whole objects.
+    #[must_use]
+    pub const fn new(
+        verb: &'a str,
+        group: &'a str,
+        resource: &'a str,
+        name: Option<&'a str>,
+    ) -> Self {
+        Self {
+            verb,
+            group,
+            resource,
+            subresource: "",
+            name,
+            path: None,
+        }
+    }
+
+    /// A request for a non-resource URL.
+    #[must_use]
+    pub fn on_path(verb: &'a str, path: &'a str) -> Self {
+        Self {
+            verb,
+            path: Some(path),
+            ..Self::default()
+        }
+    }
+
+    /// `pods`, `pods/log`.
+    #[must_use]
+    pub fn full_resource(&self) -> String {
+        match self.subresource {
+            "" => self.resource.to_owned(),
+            part => format!("{}/{part}", self.resource),
+        }
+    }
+}
+
+/// Kubernetes' `PolicyRule`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[expect(missing_docs, reason = "Kubernetes' own words")]
+pub struct Rule {
+    pub verbs: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub api_groups: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub resource_names: Vec<String>,
+    #[serde(rename = "nonResourceURLs", skip_serializing_if = "Vec::is_empty")]
+    pub non_resource_urls: Vec<String>,
+}
+
+impl Rule {
+    /// The rules of a role. One that cannot be read allows nothing.
+    pub(crate) fn all(role: &Value) -> Vec<Self> {
+        items(role, "/rules")
+            .iter()
+            .filter_map(|rule| Self::deserialize(rule).ok())
+            .collect()
+    }
+
+    /// Whether the rule allows an action.
+    #[must_use]
+    pub fn allows(&self, action: &Action<'_>) -> bool {
+        let has = |words: &[String], word| words.iter().any(|one| one == "*" || one == word);
+        if !has(&self.verbs, action.verb) {
+            return false;
+        }
+        if let Some(path) = action.path {
+            return self.non_resource_urls.iter().any(|url| {
+                url == path || (url.ends_with('*') && path.starts_with(url.trim_end_matches('*')))
+            });
+        }
+        let is_resource = |one: &String| match action.subresource {
+            _ if one == "*" => true,
+            "" => one == action.resource,
+            wanted => one
+                .split_once('/')
+                .is_some_and(|(of, part)| part == wanted && (of == "*" || of == action.resource)),
+        };
+        let names = &self.resource_names;
+        has(&self.api_groups, action.group)
+            && self.resources.iter().any(is_resource)
+            && (names.is_empty() || names.iter().any(|name| action.name == Some(name)))
+    }
+
+    /// Every combination of the rule's words.
+    pub(super) fn actions(&self) -> impl Iterator<Item = Action<'_>> {
+        let names = self.resource_names.iter().map(|name| Some(name.as_str()));
+        let names = names.chain(self.resource_names.is_empty().then_some(None));
+        let objects = self.resources.iter().flat_map(move |full| {
+            let parts = full.split_once('/').filter(|(_, part)| !part.is_empty());
+            let (resource, subresource) = parts.unwrap_or((full, ""));
+            names.clone().map(move |name| Action {
+                resource,
+                subresource,
+                name,
+                ..Action::default()
+            })
+        });
+        let objects = objects.flat_map(|action| {
+            self.api_groups
+                .iter()
+                .map(move |group| Action { group, ..action })
+        });
+        let paths = self
+            .non_resource_urls
+            .iter()
+            .map(|path| Action::on_path("", path));
+        objects
+            .chain(paths)
+            .flat_map(|action| self.verbs.iter().map(move |verb| Action { verb, ..action }))
+    }
+
+    /// How many words the rule has.
+    pub(super) fn words(&self) -> usize {
+        let lists = [
+            &self.verbs,
+            &self.api_groups,
+            &self.resources,
+            &self.resource_names,
+            &self.non_resource_urls,
+        ];
+        lists.map(Vec::len).iter().sum()
+    }
+}

@@ -1,0 +1,96 @@
+//! The tokens of a pod's ServiceAccount: the volume that every pod gets, and when a token is renewed. Pure.
+
+use std::time::Duration;
+
+use skiff_api::Millis;
+use skiff_api::identity::ROOT_CA;
+use skiff_api::k8s_openapi::api::core::v1::{PodSpec, ServiceAccountTokenProjection, VolumeMount};
+
+use crate::pod::{DesiredPod, seconds};
+
+/// The name of the volume. No volume of a user has a dot in its name.
+pub(crate) const VOLUME: &str = "kube.api-access";
+const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+/// The life of the usual token, as in Kubernetes: some programs read it once. It ends with its pod in any case.
+const LIFE_SECONDS: i64 = 365 * 24 * 3600;
+/// A token is renewed at 80 % of its life, or at this age.
+const AGE_MAX: Duration = Duration::from_secs(3600);
+
+/// What a token is asked for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Terms {
+    /// Who is to accept it; the API if none.
+    pub audience: Option<String>,
+    /// How long it is valid.
+    pub life: Duration,
+}
+
+impl Terms {
+    /// The terms of a projected token.
+    pub(crate) fn of(source: &ServiceAccountTokenProjection) -> Self {
+        Self {
+            audience: source
+                .audience
+                .clone()
+                .filter(|audience| !audience.is_empty()),
+            life: source.expiration_seconds.map_or(AGE_MAX, seconds),
+        }
+    }
+
+    /// Whether a token that was issued then is to be renewed now.
+    pub(crate) fn is_due(&self, issued: Millis, now: Millis) -> bool {
+        now < issued || now.since(issued) >= AGE_MAX.min(self.life / 5 * 4)
+    }
+}
+
+/// The tokens in a pod's volumes.
+pub(crate) fn wanted(pod: &DesiredPod) -> Vec<Terms> {
+    let spec = pod.spec();
+    let projected = spec
+        .volumes
+        .iter()
+        .flatten()
+        .filter_map(|volume| volume.projected.as_ref());
+    let sources = projected.flat_map(|projected| projected.sources.iter().flatten());
+    sources
+        .filter_map(|source| source.service_account_token.as_ref())
+        .map(Terms::of)
+        .collect()
+}
+
+/// Adds the volume with `token`, `ca.crt` and `namespace`, unless the pod declines it.
+pub(crate) fn automount(spec: &mut PodSpec) {
+    if spec.automount_service_account_token == Some(false) {
+        return;
+    }
+    let volume = serde_json::json!({"name": VOLUME, "projected": {"sources": [
+        {"serviceAccountToken": {"path": "token", "expirationSeconds": LIFE_SECONDS}},
+        {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"fieldPath": "metadata.namespace"}}]}},
+    ]}});
+    spec.volumes
+        .get_or_insert_default()
+        .extend(serde_json::from_value(volume).ok());
+    for container in spec
+        .init_containers
+        .iter_mut()
+        .flatten()
+        .chain(&mut spec.containers)
+    {
+        let mounts = container.volume_mounts.get_or_insert_default();
+        // `/var/run` is a link to `/run` in most images, and a read-only volume has no room for a mount.
+        let is_in_the_way = |mount: &VolumeMount| {
+            matches!(
+                mount.mount_path.trim_end_matches('/'),
+                PATH | "/run/secrets"
+            )
+        };
+        if !mounts.iter().any(is_in_the_way) {
+            mounts.push(VolumeMount {
+                name: VOLUME.into(),
+                mount_path: PATH.into(),
+                ..VolumeMount::default()
+            });
+        }
+    }
+}

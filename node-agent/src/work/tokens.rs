@@ -1,0 +1,67 @@
+//! Gets the tokens of a pod's ServiceAccount, and keeps them until they are due.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use skiff_api::Millis;
+use skiff_api::identity::ROOT_CA;
+
+use super::{Stopped, Tools};
+use crate::account::{self, Terms};
+use crate::chain::Chain;
+use crate::memory::FailureKind;
+use crate::pod::{DesiredPod, Pods};
+use crate::refs::{Data, RefKind, Refs};
+
+/// The tokens of the node's pods, by the pod's uid.
+#[derive(Default)]
+pub struct Tokens(Mutex<BTreeMap<(Arc<str>, Terms), Issued>>);
+
+#[derive(Clone)]
+struct Issued {
+    text: String,
+    at: Millis,
+    /// The cluster's CAs at that time. A token ends with the CA that signed it.
+    trust: Option<Data>,
+}
+
+impl Tokens {
+    /// Forgets the tokens of pods that are gone.
+    pub(crate) fn retain(&self, pods: &Pods) {
+        self.lock().retain(|(uid, _), _| pods.contains_key(uid));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<(Arc<str>, Terms), Issued>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Tools {
+    /// Adds a pod's tokens to what its volumes are made from. A token that cannot be renewed stays.
+    pub(super) async fn add_tokens(
+        &self,
+        pod: &DesiredPod,
+        refs: &mut Refs,
+    ) -> Result<(), Stopped> {
+        for terms in account::wanted(pod) {
+            let trust = refs.get(RefKind::ConfigMap, ROOT_CA).cloned();
+            let (key, at) = ((Arc::clone(&pod.pod.uid), terms.clone()), (self.clock)());
+            let known = self.tokens.lock().get(&key).cloned();
+            let issued = match known {
+                Some(known) if known.trust == trust && !terms.is_due(known.at, at) => known,
+                known => match self.servers.token(pod, &terms).await {
+                    Ok(text) => Issued { text, at, trust },
+                    Err(error) => known.ok_or_else(|| {
+                        Stopped::Failed(
+                            FailureKind::Volume,
+                            format!("failed to fetch token: {}", Chain(&error)),
+                        )
+                    })?,
+                },
+            };
+            refs.tokens.insert(terms, issued.text.clone());
+            self.tokens.lock().insert(key, issued);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,23 @@
+# What the rows of all tables may call.
+skiff() { "$SKIFF_BIN" "$@"; }
+
+# kubectl with the kubeconfig $1.
+as() { kubectl --kubeconfig "$@"; }
+
+# kubectl with nothing but the token in the file $1.
+by() { grep -v client- "$KUBECONFIG" >bare && as bare --token "$(<"$1")" "${@:2}"; }
+
+# kubectl with an ID token that has the claims $1 beside the usual ones.
+login() { (cd issuer && python ~/access/issuer.py token "{$1}") >id && by id "${@:2}"; }
+
+# Makes the key $1.key, and the CertificateSigningRequest $1 for the subject $2.
+csr() {
+  kubectl create -f - <<END
+{"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "$1"},
+ "spec": {"signerName": "kubernetes.io/kube-apiserver-client", "usages": ["client auth"], "username": "forged",
+  "request": "$(openssl req -new -newkey rsa:2048 -nodes -keyout "$1.key" -subj "$2" | base64 -w0)"}}
+END
+}
+
+# Opens a watch with the kubectl $1, runs $2, and waits for the end of the watch.
+watch_ends() { $1 get --raw '/api/v1/namespaces/shop/configmaps?watch=1' | { read -r && $2 && timeout 10 cat; }; }
