@@ -6,7 +6,7 @@ use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
 /// Benchmarks of servers alone: these need no containers.
-const WITHOUT_ENGINE: [&str; 5] = ["api", "api3", "failover", "slowdisk", "gateway"];
+const WITHOUT_ENGINE: [&str; 6] = ["api", "roles", "api3", "failover", "slowdisk", "gateway"];
 
 /// Asks for the binary as it is shipped: its build takes a quarter of an hour, so that what does not
 /// depend on it is measured with the one of the tests.

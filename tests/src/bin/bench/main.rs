@@ -15,6 +15,7 @@ mod options;
 mod outage;
 mod pods;
 mod report;
+mod roles;
 mod rollout;
 mod servers;
 mod services;
@@ -38,9 +39,10 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 11] = [
+const BENCHES: [Bench; 12] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
+    bench("roles", |_| roles::rows()),
     bench("api", |_| api::rows()),
     Bench {
         name: "api3",
