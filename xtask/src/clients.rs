@@ -19,6 +19,9 @@ pub(crate) fn common() -> Done {
     if !shell::works(&mut command("python3", ["-c", "import ensurepip"])) {
         tools::install("python3 -m venv", "python3-venv")?;
     }
+    if !shell::works(&mut command("openssl", ["version"])) {
+        tools::install("openssl", "openssl")?;
+    }
     let pins = include_str!("../../tests/clients/requirements.txt");
     let script = format!("python3 -m venv .; echo '{pins}' >pins; {PIP} install -r pins");
     install("python", &script)?;
@@ -42,6 +45,11 @@ pub(crate) fn fabric8() -> Done {
         let why = "fabric8 comes with Spark, 500 MB: set SKIFF_FABRIC8=1 to install it";
         return Err(Failure::Missing(why.to_owned()));
     }
+    spark()
+}
+
+/// A JDK and Spark. Needs [`common`] first.
+pub(crate) fn spark() -> Done {
     tools::installed("javac", "default-jdk-headless")?;
     let script = format!("{PIP} install --no-deps --no-compile --target . pyspark==4.3.0");
     install("spark", &script)

@@ -9,6 +9,7 @@ mod load;
 mod network;
 mod options;
 mod request;
+mod spark;
 mod writes;
 
 use std::time::Instant;
@@ -33,6 +34,10 @@ const USER_PODS: usize = 2;
 /// # Errors
 /// Something is missing, or what the demo shows did not happen.
 pub(crate) fn demo(args: &[String]) -> Done {
+    let (is_spark, args) = match args {
+        [first, rest @ ..] if first == "spark" => (true, rest),
+        _ => (false, args),
+    };
     let Options { servers, keep } = match options::parse(args)? {
         options::Wish::Show(options) => options,
         options::Wish::Stop => return cluster::stop_what_was_left(),
@@ -42,8 +47,11 @@ pub(crate) fn demo(args: &[String]) -> Done {
     title("Building skiff, and the shop's image from one static binary");
     tools::provide(Need::Skiff)?;
     tools::provide(Need::Shop)?;
-    if servers > 1 {
+    if servers > 1 || is_spark {
         tools::provide(Need::Kubectl)?;
+    }
+    if is_spark {
+        spark::prepare()?;
     }
     cluster::stop_what_was_left()?;
 
@@ -52,7 +60,10 @@ pub(crate) fn demo(args: &[String]) -> Done {
         more => format!("{more} servers and three nodes"),
     });
     let mut cluster = Cluster::start(servers)?;
-    let shown = show(&mut cluster);
+    let shown = start_nodes(&mut cluster).and_then(|()| match is_spark {
+        true => spark::show(&mut cluster),
+        false => show(&mut cluster),
+    });
     if keep && shown.is_ok() {
         cluster.keep();
         return Ok(());
@@ -62,7 +73,7 @@ pub(crate) fn demo(args: &[String]) -> Done {
     shown.and(cleaned)
 }
 
-fn show(cluster: &mut Cluster) -> Done {
+fn start_nodes(cluster: &mut Cluster) -> Done {
     for node in NODES {
         cluster.start_agent(node)?;
     }
@@ -72,6 +83,10 @@ fn show(cluster: &mut Cluster) -> Done {
         cluster.show(&["cluster", "status"])?;
     }
 
+    Ok(())
+}
+
+fn show(cluster: &mut Cluster) -> Done {
     title("The shop: five services from one directory of manifests");
     cluster.show(&["apply", "-f", "manifests/shop"])?;
     whole_shop(cluster, PODS)?;

@@ -25,10 +25,11 @@ usage: cargo xtask VERB
                    the whole path on this machine: a server, three agents, a shop, some accidents;
                    with --servers 3 also the loss of the leading server under a stream of writes;
                    --keep leaves it running, `demo --stop` ends it
+  demo spark       Spark's Pi in cluster mode, beside the shop
   test [ARGS…]     every test; ARGS go to the test runner
   check            format, lints, dependency rules and house rules; writes nothing
   fix              what `check` asks for and a tool can do by itself
-  bench [NAME]…    boot, memory, api, api3, pods, rollout, outage, services, gateway, failover,
+  bench [NAME]…    boot, memory, api, api3, roles, pods, rollout, outage, services, gateway, failover,
                    slowdisk (all, if none is named); --json FILE, --kills N of failover (30),
                    --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway (5);
                    --dist measures the binary as it is shipped: smaller, and long to build;

@@ -372,7 +372,7 @@ pub(super) fn server_name(number: usize) -> String {
     }
 }
 
-fn address(number: usize) -> String {
+pub(super) fn address(number: usize) -> String {
     format!("127.0.0.1:{}", usize::from(PORT) + number)
 }
 

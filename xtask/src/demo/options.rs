@@ -2,7 +2,7 @@
 
 use crate::shell::{Done, Failure};
 
-const USAGE: &str = "demo takes --servers 1|3|5 and --keep, or --stop alone";
+const USAGE: &str = "demo [spark] takes --servers 1|3|5 and --keep, or --stop alone";
 
 /// What to do.
 #[derive(Debug, PartialEq, Eq)]

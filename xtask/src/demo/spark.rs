@@ -1,0 +1,74 @@
+//! `demo spark`: Spark's example Pi in cluster mode, beside the shop. The commands are those of Spark's guide
+//! "Running Spark on Kubernetes".
+
+use std::process::Command;
+
+use super::cluster::Cluster;
+use super::{PODS, title, whole_shop};
+use crate::clients;
+use crate::shell::{self, Done, Failure, command, read, run, say};
+
+const IMAGE: &str = "skiff-demo/spark:4.3";
+
+/// Installs Spark, and makes its image from this machine's Java and Python.
+pub(super) fn prepare() -> Done {
+    title("Spark (500 MB), and an image with it");
+    clients::common()?;
+    clients::spark()?;
+    let mut make = command("bash", ["xtask/src/demo/spark/image.sh", IMAGE]);
+    run(make.arg(shell::target_dir().join("clients/spark/pyspark")))
+}
+
+pub(super) fn show(cluster: &mut Cluster) -> Done {
+    title("The shop: services that are peers");
+    cluster.show(&["apply", "-f", "manifests/shop"])?;
+    whole_shop(cluster, PODS)?;
+
+    title("Spark: a driver that makes its own workers, as a ServiceAccount with the role edit");
+    cluster.show_kubectl(&["create", "serviceaccount", "spark"])?;
+    let binding =
+        "create clusterrolebinding spark-role --clusterrole=edit --serviceaccount=default:spark";
+    cluster.show_kubectl(&Vec::from_iter(binding.split(' ')))?;
+    submit(cluster)?;
+    cluster.until(
+        "the driver has made two executors",
+        &["get", "pods"],
+        |pods| pods.column("STATUS") == ["Running"; 3],
+    )?;
+    cluster.show(&["get", "pods", "-A", "-o", "wide"])?;
+    let executors = cluster.read(&["get", "pods", "-l", "spark-role=executor", "-o", "name"])?;
+    cluster.until(
+        "the executors end with the driver",
+        &["get", "pods"],
+        |pods| pods.column("STATUS") == ["Completed"],
+    )?;
+    cluster.show(&["history", executors.lines().next().unwrap_or_default()])?;
+    let log = cluster.read(&["logs", "spark-pi"])?;
+    let result = log.lines().find(|line| line.starts_with("Pi is roughly"));
+    result
+        .map(say)
+        .ok_or_else(|| Failure::Missing(format!("the driver has no result:\n{log}")))
+}
+
+fn submit(cluster: &Cluster) -> Done {
+    let line = format!(
+        "--master k8s://https://{} --deploy-mode cluster --name spark-pi \
+         --conf spark.executor.instances=2 \
+         --conf spark.kubernetes.container.image={IMAGE} \
+         --conf spark.kubernetes.authenticate.driver.serviceAccountName=spark \
+         --conf spark.kubernetes.driver.pod.name=spark-pi \
+         --conf spark.kubernetes.submission.waitAppCompletion=false \
+         local:///opt/spark/examples/src/main/python/pi.py",
+        super::cluster::address(0)
+    );
+    say(&format!("$ spark-submit {line}"));
+    let home = shell::target_dir().join("clients/spark/pyspark");
+    let mut submit = Command::new(home.join("bin/spark-submit"));
+    read(
+        submit
+            .args(line.split(' '))
+            .env("SPARK_HOME", &home)
+            .env("KUBECONFIG", cluster.kubeconfig(0)),
+    )
+    .map(drop)
+}
