@@ -120,6 +120,20 @@ fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
         Call::post(PODS, &pod(number))
     });
 
+    let mut rows = listed(cluster, "");
+    // The pods of ReplicaSets have no `managedFields`, and are half as large.
+    load::drive(identity, 16, Until::Sent(LISTED_PODS), 200, |number| {
+        Call::merge(
+            &format!("{PODS}/front-{number:04}"),
+            &json!({"metadata": {"managedFields": [{}]}}),
+        )
+    });
+    rows.extend(listed(cluster, ", no managedFields"));
+    rows
+}
+
+fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
+    let api = cluster.api();
     quiet(cluster.server.pid());
 
     let mut rows = Vec::new();
@@ -131,6 +145,7 @@ fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
             PAGE,
         ),
     ] {
+        let name = &format!("{name}{which}");
         let mut times = Vec::new();
         let before = machine::cpu(cluster.server.pid());
         for _ in 0..ROUNDS * 3 {

@@ -5,7 +5,7 @@ java=$(dirname "$(dirname "$(realpath "$(command -v java)")")")
 python=$(python3 -c 'import os, sys; print(os.path.realpath(sys.executable))')
 modules=$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
 tools=$(type -P bash sh env dirname uname sed grep ps rm chmod id true)
-libraries=$(ldd $python $tools "$modules"/lib-dynload/*.so "$java"/lib/{,server/}*.so | grep -o '/[^ ]* ' | sort -u)
+libraries=$(ldd $python $tools "$modules"/lib-dynload/*.so "$java"/lib/{,server/}*.so | grep -o '/[^ ]* ' | grep -v "^$java" | sort -u)
 own=$(mktemp -d)
 trap 'rm -r "$own"' EXIT
 mkdir "$own"/{etc,opt,tmp}
