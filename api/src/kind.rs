@@ -52,6 +52,16 @@ pub enum Subresource {
     Approval,
     /// New resources for the containers of a running pod.
     Resize,
+    /// Containers that are added to a running pod.
+    EphemeralContainers,
+    /// A command in a container.
+    Exec,
+    /// The streams of a container's main process.
+    Attach,
+    /// TCP connections to a pod.
+    PortForward,
+    /// HTTP requests to a pod, or to the pods of a Service.
+    Proxy,
 }
 
 impl Subresource {
@@ -67,8 +77,16 @@ impl Subresource {
             Self::Token => "token",
             Self::Approval => "approval",
             Self::Resize => "resize",
+            Self::EphemeralContainers => "ephemeralcontainers",
+            Self::Exec => "exec",
+            Self::Attach => "attach",
+            Self::PortForward => "portforward",
+            Self::Proxy => "proxy",
         }
     }
+
+    /// The subresources that connect a client to a pod and change no object.
+    pub const CONNECTING: [Self; 4] = [Self::Exec, Self::Attach, Self::PortForward, Self::Proxy];
 }
 
 /// What discovery says of a kind.
@@ -128,7 +146,10 @@ impl KindInfo {
 }
 
 use Scope::{Cluster, Namespaced};
-use Subresource::{Approval, Binding, Eviction, Log, Resize, Scale, Status, Token};
+use Subresource::{
+    Approval, Attach, Binding, EphemeralContainers, Eviction, Exec, Log, PortForward, Proxy,
+    Resize, Scale, Status, Token,
+};
 
 /// Makes a constant and a row of the table of each kind.
 macro_rules! kinds {
@@ -163,12 +184,13 @@ macro_rules! kinds {
 kinds! {
     Namespace, 1, "", "namespaces", "namespace", ["ns"], Cluster, [], [Status];
     Node, 1, "", "nodes", "node", ["no"], Cluster, [], [Status];
-    Pod, 1, "", "pods", "pod", ["po"], Namespaced, ["all"], [Status, Log, Eviction, Binding, Resize];
+    Pod, 1, "", "pods", "pod", ["po"], Namespaced, ["all"],
+        [Status, Log, Eviction, Binding, Resize, EphemeralContainers, Exec, Attach, PortForward, Proxy];
     ConfigMap, 1, "", "configmaps", "configmap", ["cm"], Namespaced, [], [];
     Secret, 1, "", "secrets", "secret", [], Namespaced, [], [];
     Event, 1, "", "events", "event", ["ev"], Namespaced, [], [];
     ServiceAccount, 1, "", "serviceaccounts", "serviceaccount", ["sa"], Namespaced, [], [Token];
-    Service, 2, "", "services", "service", ["svc"], Namespaced, ["all"], [Status];
+    Service, 2, "", "services", "service", ["svc"], Namespaced, ["all"], [Status, Proxy];
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
     ReplicaSet, 1, "apps", "replicasets", "replicaset", ["rs"], Namespaced, ["all"], [Status, Scale];

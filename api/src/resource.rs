@@ -196,12 +196,18 @@ impl Resource {
                 Subresource::Status
                 | Subresource::Approval
                 | Subresource::Log
-                | Subresource::Resize,
+                | Subresource::Resize
+                | Subresource::EphemeralContainers,
             ) => (self.group(), self.version(), self.kind.info().name),
             Some(Subresource::Scale) => ("autoscaling", "v1", "Scale"),
             Some(Subresource::Eviction) => ("policy", "v1", "Eviction"),
             Some(Subresource::Binding) => ("", "v1", "Binding"),
             Some(Subresource::Token) => ("authentication.k8s.io", "v1", "TokenRequest"),
+            Some(Subresource::Exec) => ("", "v1", "PodExecOptions"),
+            Some(Subresource::Attach) => ("", "v1", "PodAttachOptions"),
+            Some(Subresource::PortForward) => ("", "v1", "PodPortForwardOptions"),
+            Some(Subresource::Proxy) if self.kind == Kind::Pod => ("", "v1", "PodProxyOptions"),
+            Some(Subresource::Proxy) => ("", "v1", "ServiceProxyOptions"),
         }
     }
 

@@ -13,6 +13,7 @@ mod node;
 mod process;
 mod read;
 mod servers;
+mod session;
 mod sim;
 mod token;
 mod write;
@@ -36,6 +37,9 @@ pub(crate) use read::{
     DescribeArgs, EventsArgs, GetArgs, LogsArgs, OutputFormat, VersionArgs, VersionFormat, WaitArgs,
 };
 pub(crate) use servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, TransferArgs};
+pub(crate) use session::{
+    AttachArgs, CopyArgs, DebugArgs, ExecArgs, ForwardArgs, PodArgs, Profile, StdioArgs,
+};
 pub(crate) use sim::SimArgs;
 pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
 pub(crate) use write::{
@@ -153,6 +157,16 @@ pub(crate) enum Ask {
     Describe(DescribeArgs),
     /// Show what containers print
     Logs(LogsArgs),
+    /// Run a command in a container
+    Exec(ExecArgs),
+    /// Connect to the main process of a container
+    Attach(AttachArgs),
+    /// Copy files to and from a container
+    Cp(CopyArgs),
+    /// Reach ports of a pod through local ports
+    PortForward(ForwardArgs),
+    /// Start a container with tools in a pod, in a copy of it, or on a node (node/NAME)
+    Debug(DebugArgs),
     /// Set how many replicas a workload has
     Scale(ScaleArgs),
     /// Make a service in front of pods

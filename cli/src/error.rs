@@ -92,7 +92,7 @@ pub(crate) enum CliError {
     /// The async runtime cannot start.
     #[error("cannot start the program's threads")]
     Runtime(#[source] std::io::Error),
-    /// A part of the process behind `dev`, `server` or `agent` failed.
+    /// A session with a pod, or a part of the process behind `dev`, `server` or `agent` failed.
     #[error("{doing}")]
     Process {
         /// What was attempted, as a sentence: `cannot listen on 0.0.0.0:6443`.
@@ -110,6 +110,9 @@ pub(crate) enum CliError {
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
+    /// A command in a container ended with this code.
+    #[error("command terminated with exit code {0}")]
+    Exited(u8),
     /// The errors were printed one by one already.
     #[error("some of it failed")]
     Reported,
@@ -127,7 +130,7 @@ impl CliError {
         match self {
             Self::Closed => 0,
             Self::Failed(_) => EXIT_FAILED,
-            Self::Timeout { code, .. } => *code,
+            Self::Timeout { code, .. } | Self::Exited(code) => *code,
             Self::Refused { .. } => EXIT_REFUSED,
             Self::Usage(_)
             | Self::UnknownKind(_)

@@ -21,6 +21,9 @@ const FOLLOWED_MAX: usize = 50;
 /// Lines on their way to the terminal; a slow terminal holds the streams back.
 const QUEUE: usize = 256;
 
+/// The annotation that says which of several containers is meant.
+const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
+
 /// One container's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Source {
@@ -152,16 +155,32 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
     Ok(pod)
 }
 
-/// The containers whose logs are meant.
-fn containers(pod: &Value, named: Option<&str>, all: bool) -> Result<Vec<String>, CliError> {
+/// The container that a pod's annotation names, or else its first.
+pub(crate) fn default_container(pod: &Value) -> Option<&str> {
+    let mut names = json::items(pod, "/spec/containers")
+        .iter()
+        .map(|one| json::text(one, "/name"));
+    names
+        .clone()
+        .find(|name| *name == json::annotation(pod, DEFAULT_CONTAINER))
+        .or_else(|| names.next())
+}
+
+/// The containers that are meant.
+pub(crate) fn containers(
+    pod: &Value,
+    named: Option<&str>,
+    all: bool,
+) -> Result<Vec<String>, CliError> {
     let of = |field: &str| {
         let items = json::items(pod, &format!("/spec/{field}")).iter();
         items
             .map(|container| json::text(container, "/name").to_owned())
             .collect::<Vec<_>>()
     };
-    let (init, main) = (of("initContainers"), of("containers"));
-    let every: Vec<String> = init.into_iter().chain(main.iter().cloned()).collect();
+    let every = ["initContainers", "containers", "ephemeralContainers"]
+        .map(of)
+        .concat();
     let pod_name = json::name(pod);
     if let Some(name) = named {
         if every.iter().any(|container| container == name) {
@@ -175,12 +194,8 @@ fn containers(pod: &Value, named: Option<&str>, all: bool) -> Result<Vec<String>
     if all {
         return Ok(every);
     }
-    let default = json::annotation(pod, "kubectl.kubernetes.io/default-container");
-    let chosen = main
-        .iter()
-        .find(|name| *name == default)
-        .or(main.first())
-        .cloned();
+    let default = json::annotation(pod, DEFAULT_CONTAINER);
+    let chosen = default_container(pod).map(str::to_owned);
     let chosen =
         chosen.ok_or_else(|| CliError::Usage(format!("pod {pod_name} has no container")))?;
     if every.len() > 1 && default.is_empty() {

@@ -37,6 +37,7 @@ mod resource;
 mod rollout;
 mod scale;
 mod server;
+mod session;
 mod set_image;
 mod sim;
 mod table;
@@ -124,6 +125,11 @@ async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
         Ask::Get(args) => get::run(cluster, args).await,
         Ask::Describe(args) => describe::run(cluster, args).await,
         Ask::Logs(args) => logs::run(cluster, args).await,
+        Ask::Exec(args) => session::exec::run(cluster, &args.to, &args.command).await,
+        Ask::Attach(args) => session::exec::run(cluster, args, &[]).await,
+        Ask::Cp(args) => session::copy::run(cluster, args).await,
+        Ask::PortForward(args) => session::forward::run(cluster, args).await,
+        Ask::Debug(args) => session::debug::run(cluster, args).await,
         Ask::Scale(args) => scale::run(cluster, args).await,
         Ask::Expose(args) => expose::run(cluster, args).await,
         Ask::Set(args) => set_image::run(cluster, args).await,

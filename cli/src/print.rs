@@ -47,7 +47,8 @@ fn write(out: &mut impl Write, bytes: &[u8]) -> Result<(), CliError> {
     out.write_all(bytes).map_err(failed)
 }
 
-fn failed(error: io::Error) -> CliError {
+/// The error for output that could not be written.
+pub(crate) fn failed(error: io::Error) -> CliError {
     if error.kind() == io::ErrorKind::BrokenPipe {
         CliError::Closed
     } else {

@@ -13,6 +13,8 @@ use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, RETRY_AFTER
 use http::{Response, StatusCode};
 use http_body_util::StreamBody;
 use hyper::body::{Frame, Incoming};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use skiff_api::{Reason, Status};
 use tokio::time::Instant;
@@ -173,6 +175,45 @@ impl Client {
                 Err(error)
             }
         }
+    }
+
+    /// Opens a WebSocket with a protocol and a key. The request may start a command, so this asks one server,
+    /// once: the one that answered last.
+    ///
+    /// # Errors
+    /// As [`Client::json`].
+    pub async fn websocket(
+        &self,
+        request: &Request,
+        protocol: &str,
+        key: &str,
+    ) -> Result<TokioIo<Upgraded>, ClientError> {
+        let transport = Arc::clone(self.0.fleet.course().current());
+        let mut message =
+            self.message(transport.server(), request, transport::whole(Bytes::new()))?;
+        for (name, value) in [
+            ("connection", "Upgrade"),
+            ("upgrade", "websocket"),
+            ("sec-websocket-version", "13"),
+            ("sec-websocket-protocol", protocol),
+            ("sec-websocket-key", key),
+        ] {
+            let value =
+                HeaderValue::from_str(value).map_err(|err| ClientError::Request(err.into()))?;
+            message.headers_mut().insert(name, value);
+        }
+        let response = Box::pin(transport.send_upgrade(message)).await?;
+        if let Some(on_warning) = &self.0.on_warning {
+            on_warning.read(response.headers());
+        }
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            let (Failed::Final(error) | Failed::Maybe(_, error)) = refusal(response).await;
+            return Err(error);
+        }
+        hyper::upgrade::on(response)
+            .await
+            .map(TokioIo::new)
+            .map_err(ClientError::Body)
     }
 
     fn begin(&self, request: &Request) -> Trip {

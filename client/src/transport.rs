@@ -28,6 +28,9 @@ use crate::trouble::Trouble;
 /// How long a TCP connection, and then its TLS handshake, may take.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Longer than a server waits for an agent to open a session.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(100);
+
 /// A dead or stopped peer is noticed after these two together, be the connection quiet or
 /// requests under way, so that watches and writes move to another server within five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
@@ -145,6 +148,40 @@ impl Transport {
         }
     }
 
+    /// Sends a request on a new HTTP/1.1 connection, which the answer may turn into another protocol.
+    pub(crate) async fn send_upgrade(
+        &self,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, ClientError> {
+        let mut sender = if self.server.tls() {
+            let tls = self
+                .tls
+                .read()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clone();
+            let mut config = rustls::ClientConfig::clone(tls.config());
+            config.alpn_protocols.retain(|name| name != b"h2");
+            self.handshake_http1(dial_tls(&self.server, &connector(config)).await?)
+                .await?
+        } else {
+            self.handshake_http1(dial(&self.server).await?).await?
+        };
+        let server = || self.server.to_string();
+        let answer = timeout(
+            UPGRADE_TIMEOUT,
+            sender.send_request(origin_form(request, &self.server)),
+        )
+        .await;
+        let answer = answer.map_err(|_| ClientError::Timeout {
+            server: server(),
+            after: UPGRADE_TIMEOUT,
+        })?;
+        answer.map_err(|source| ClientError::Lost {
+            server: server(),
+            source,
+        })
+    }
+
     async fn send_on(
         &self,
         sender: Sender,
@@ -225,7 +262,7 @@ impl Transport {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|source| self.unusable(source))?;
-        tokio::spawn(drive(connection, Arc::clone(&self.trouble)));
+        tokio::spawn(drive(connection.with_upgrades(), Arc::clone(&self.trouble)));
         Ok(sender)
     }
 

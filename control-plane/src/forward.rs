@@ -137,11 +137,11 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
     }
 }
 
-/// Whether any server may answer: reads of what is replicated, and what will be refused for want of
-/// an identity.
+/// Whether any server may answer: reads of what is replicated, connections to pods, and what will be
+/// refused for want of an identity.
 fn is_for_anybody(method: &Method, path: &str, has_identity: bool) -> bool {
     let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADERS_PATH;
-    read || (!has_identity && !path.starts_with(TOKEN_PATHS))
+    read || crate::http::leads_into_pod(path) || (!has_identity && !path.starts_with(TOKEN_PATHS))
 }
 
 /// The answer of a server that does not lead to a request that was forwarded to it.

@@ -8,6 +8,7 @@
 //!   how it is answered;
 //! - `filter`, `fields`, `pages`: which objects; `list`, `watching`, `socket`, `read`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
+//! - `session`, `proxy`: connections to pods;
 //! - `about`, `discovery`, `openapi`, `access`: about the API.
 
 mod about;
@@ -32,11 +33,13 @@ mod pace;
 mod pages;
 mod path;
 mod pod;
+mod proxy;
 pub(crate) mod query;
 mod read;
 mod remove;
 pub(crate) mod reply;
 mod request;
+mod session;
 mod socket;
 mod store;
 mod table;
@@ -54,7 +57,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::Method;
 use hyper::body::Body as _;
-use skiff_api::{Reason, Resource};
+use skiff_api::{Reason, Resource, Subresource};
 use skiff_store::Store;
 use skiff_store::watch::WatchHub;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -71,7 +74,9 @@ use pages::Pages;
 use path::Route;
 use reply::{Refused, refuse};
 use request::{Call, Verb};
-use socket::Handshake;
+use socket::Upgrade;
+
+pub(crate) use path::leads_into_pod;
 
 /// Large objects that are worked on at once, each on a thread of its own.
 const HEAVY_AT_ONCE: usize = 8;
@@ -121,10 +126,11 @@ impl Api {
 
     async fn answer(self: Arc<Self>, request: Request) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
-        let socket = Handshake::take(&mut parts)?;
+        let upgrade = Upgrade::take(&mut parts)?;
         let who = Who::of(&parts, request::now());
         refuse_yaml_of_nodes(&who, &parts.headers)?;
-        let reads = matches!(parts.method, Method::GET | Method::HEAD);
+        let reads =
+            matches!(parts.method, Method::GET | Method::HEAD) || leads_into_pod(parts.uri.path());
         if !reads {
             self.store
                 .caught_up()
@@ -136,7 +142,15 @@ impl Api {
             return Box::pin(self.about(&route, &who, &parts, body)).await;
         };
         let talks = parts.extensions.remove();
+        let connects = target
+            .subresource
+            .is_some_and(|part| Subresource::CONNECTING.contains(&part));
+        let line = connects.then(|| (parts.method.clone(), parts.uri.clone()));
         let call = Call::begin(self, target, parts).await?;
+        if let Some((method, uri)) = line {
+            let answer = Box::pin(connect(&call, method, &uri, body, upgrade)).await?;
+            return Ok(lapse::end_with_rights(call, talks, answer));
+        }
         let term = call.api.store.term();
         let answered = if is_heavy(&body) {
             Box::pin(call.api.apart(dispatch(&call, body))).await
@@ -149,9 +163,9 @@ impl Api {
         }
         let mut answer = answered.unwrap_or_else(|status| reply::status(&status));
         reply::warn(answer.headers_mut(), &call.take_warnings());
-        if let Some(socket) =
-            socket.filter(|_| call.verb == Verb::Watch && answer.status().is_success())
-        {
+        if let Some(socket) = upgrade.filter(|to| {
+            to.is_websocket() && call.verb == Verb::Watch && answer.status().is_success()
+        }) {
             answer = socket.carry(answer);
         }
         Ok(lapse::end_with_rights(call, talks, answer))
@@ -227,11 +241,32 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
     }
 }
 
+/// Connects the client to a pod.
+async fn connect(
+    call: &Call,
+    method: Method,
+    uri: &http::Uri,
+    body: Body,
+    upgrade: Option<Upgrade>,
+) -> Result<Response, Refused> {
+    let mut answer = match call.target.subresource {
+        Some(Subresource::Proxy) => proxy::answer(call, method, uri, body, upgrade).await?,
+        Some(Subresource::PortForward) => session::port_forward(call, upgrade).await?,
+        _ => session::process(call, upgrade).await?,
+    };
+    reply::warn(answer.headers_mut(), &call.take_warnings());
+    Ok(answer)
+}
+
 /// The larger futures are boxed: each request would otherwise carry, and copy, room for the largest.
 async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
-    use skiff_api::Subresource::{Approval, Binding, Eviction, Log, Resize, Scale, Status, Token};
+    use skiff_api::Subresource::{
+        Approval, Binding, EphemeralContainers, Eviction, Log, Resize, Scale, Status, Token,
+    };
     match (call.verb, call.target.subresource) {
-        (Verb::Get, None | Some(Status | Approval | Resize)) => read::object(call).await,
+        (Verb::Get, None | Some(Status | Approval | Resize | EphemeralContainers)) => {
+            read::object(call).await
+        }
         (Verb::Get, Some(Scale)) => read::scale(call).await,
         (Verb::Get, Some(Log)) => Box::pin(pod::log(call)).await,
         (Verb::List, None) => Box::pin(list::answer(call)).await,
@@ -240,10 +275,10 @@ async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
         (Verb::Create, Some(Token)) => Box::pin(token::issue(call, body)).await,
         (Verb::Create, Some(Binding)) => Box::pin(pod::bind(call, body)).await,
         (Verb::Create, Some(Eviction)) => Box::pin(pod::evict(call, body)).await,
-        (Verb::Update, None | Some(Status | Approval | Scale | Resize)) => {
+        (Verb::Update, None | Some(Status | Approval | Scale | Resize | EphemeralContainers)) => {
             Box::pin(change::update(call, body)).await
         }
-        (Verb::Patch, None | Some(Status | Approval | Scale | Resize)) => {
+        (Verb::Patch, None | Some(Status | Approval | Scale | Resize | EphemeralContainers)) => {
             Box::pin(change::patch(call, body)).await
         }
         (Verb::Delete, None) => Box::pin(remove::object(call, body)).await,

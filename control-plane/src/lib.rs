@@ -46,6 +46,7 @@ pub mod peers;
 pub mod pki;
 pub mod recovery;
 pub mod server;
+mod streams;
 pub(crate) mod succession;
 pub mod token;
 pub(crate) mod upkeep;

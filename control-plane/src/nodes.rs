@@ -10,17 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use http::{Request, Response};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::http2::SendRequest;
-use hyper::upgrade::Upgraded;
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use futures_util::StreamExt as _;
 use serde::Deserialize;
 use skiff_api::identity::Refusal;
-use skiff_api::{Key, Kind, Millis, Object, Reason, Revision, Status, Uid};
+use skiff_api::{Key, Kind, Millis, Object, Revision};
 use skiff_engine::State;
 use skiff_engine::plan::Heartbeats;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -29,8 +22,12 @@ use tokio::sync::watch;
 mod applied;
 mod attention;
 mod lease;
+mod link;
+mod requests;
 
 pub use attention::{Attention, PACE as ATTENTION_PACE};
+use link::{Incoming, Link};
+pub(crate) use requests::{Caller, Pipe};
 
 /// The TLS protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";
@@ -38,21 +35,12 @@ pub const ALPN: &[u8] = b"skiff-agent/1";
 /// An agent that sends nothing for so long is taken for gone and its connection is closed; agents
 /// beat every second.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// Flow control: heartbeats share the connection with logs, and people who stop reading those must
-/// not stop them. As many logs as an agent serves at once have room here, each with its window.
-const STREAM_WINDOW: u32 = 64 << 10;
-const CONNECTION_WINDOW: u32 = 32 << 20;
 /// How long an agent may take to hear what it is told.
 const TELL_MAX: Duration = Duration::from_secs(1);
 /// A heartbeat line longer than this is no heartbeat.
 const LINE_MAX: usize = 4096;
-/// How long an agent may take to begin its answer.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// A node heard within this time is alive: nobody else may speak for it.
 const ALIVE: Duration = Duration::from_secs(4);
-
-/// What a request to an agent brings.
-pub(crate) type Body = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// All agents heard of since this server started. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -80,7 +68,7 @@ struct Agent {
     applied: Option<Revision>,
     /// Distinguishes this connection from a later one of the same agent.
     connection: u64,
-    sender: Option<SendRequest<Body>>,
+    sender: Option<Link>,
 }
 
 /// Why a reverse connection ended or was refused.
@@ -93,7 +81,7 @@ pub enum TunnelError {
         node: String,
         /// Why.
         #[source]
-        source: hyper::Error,
+        source: std::io::Error,
     },
     /// Another live agent has the name.
     #[error("another agent already speaks for node {node}")]
@@ -161,13 +149,7 @@ impl Nodes {
             node: node.to_owned(),
             source,
         };
-        let (mut sender, connection) =
-            hyper::client::conn::http2::Builder::new(TokioExecutor::new())
-                .initial_stream_window_size(STREAM_WINDOW)
-                .initial_connection_window_size(CONNECTION_WINDOW)
-                .handshake(TokioIo::new(stream))
-                .await
-                .map_err(http)?;
+        let (sender, connection) = Link::open(stream).await.map_err(http)?;
         let driver = tokio::spawn(connection);
         let _ended_with_this_call = tokio_util::task::AbortOnDropHandle::new(driver);
         let connection = self.0.connections.fetch_add(1, Ordering::Relaxed);
@@ -183,21 +165,14 @@ impl Nodes {
             Err(_) | Ok(()) => None,
         };
         if let Some(refusal) = refusal {
-            tell(&mut sender, &format!("refused/{}", refusal.word())).await;
+            tell(&sender, &format!("refused/{}", refusal.word())).await;
         }
         served
     }
 
     /// Asks for heartbeats and listens to them.
-    async fn hear(
-        &self,
-        node: &str,
-        connection: u64,
-        sender: &SendRequest<Body>,
-    ) -> Result<(), TunnelError> {
-        let request = Request::get("http://agent/heartbeats").body(empty());
-        let Ok(request) = request else { return Ok(()) };
-        let asked = sender.clone().send_request(request).await;
+    async fn hear(&self, node: &str, connection: u64, sender: &Link) -> Result<(), TunnelError> {
+        let asked = sender.get("/heartbeats").await;
         let body = asked.map_err(|source| TunnelError::Http {
             node: node.to_owned(),
             source,
@@ -210,7 +185,7 @@ impl Nodes {
         &self,
         node: &str,
         connection: u64,
-        sender: &SendRequest<Body>,
+        sender: &Link,
         mut body: Incoming,
     ) -> Result<(), TunnelError> {
         let mut line = Vec::new();
@@ -219,7 +194,7 @@ impl Nodes {
             let silent = || TunnelError::Silent {
                 node: node.to_owned(),
             };
-            let frame = tokio::time::timeout(SILENCE_MAX, body.frame()).await;
+            let frame = tokio::time::timeout(SILENCE_MAX, body.next()).await;
             let Some(frame) = frame.map_err(|_| silent())? else {
                 return Ok(());
             };
@@ -227,10 +202,7 @@ impl Nodes {
                 node: node.to_owned(),
                 source,
             };
-            let Ok(data) = frame.map_err(http)?.into_data() else {
-                continue;
-            };
-            line.extend_from_slice(&data);
+            line.extend_from_slice(&frame.map_err(http)?);
             while let Some(end) = line.iter().position(|byte| *byte == b'\n') {
                 let rest = line.split_off(end + 1);
                 let beat: Option<Heartbeat> = serde_json::from_slice(&line).ok();
@@ -240,7 +212,7 @@ impl Nodes {
                 })?;
                 self.heard(node, connection, beat, sender)?;
                 if !std::mem::replace(&mut welcomed, true) {
-                    tell(&mut sender.clone(), "welcome").await;
+                    tell(sender, "welcome").await;
                 }
             }
             if line.len() > LINE_MAX {
@@ -256,7 +228,7 @@ impl Nodes {
         node: &str,
         connection: u64,
         beat: Heartbeat,
-        sender: &SendRequest<Body>,
+        sender: &Link,
     ) -> Result<(), TunnelError> {
         let mut agents = self.lock();
         let taken = |other: &Agent| {
@@ -335,85 +307,12 @@ impl Nodes {
             .collect()
     }
 
-    /// Sends a GET to a node's agent.
-    ///
-    /// # Errors
-    /// A 503 `Status` if the agent is not connected, a 504 if it does not answer.
-    pub async fn get(
-        &self,
-        node: &str,
-        path_and_query: &str,
-    ) -> Result<Response<Incoming>, Status> {
-        let request = Request::get(format!("http://agent{path_and_query}"))
-            .body(empty())
-            .map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))?;
-        match tokio::time::timeout(ANSWER_MAX, self.send(node, request)).await {
-            Ok(answer) => answer,
-            Err(_) => {
-                let message = format!("the agent of node {node:?} did not answer in time");
-                Err(Status::failure(Reason::Timeout, message))
-            }
-        }
-    }
-
-    /// Sends any request to a node's agent. How long that may take, the caller says.
-    ///
-    /// # Errors
-    /// A 503 `Status` if the agent is not connected, or its connection breaks.
-    pub(crate) async fn send(
-        &self,
-        node: &str,
-        request: Request<Body>,
-    ) -> Result<Response<Incoming>, Status> {
-        let unreachable = |why: String| {
-            let message = format!("the agent of node {node:?} cannot be reached: {why}");
-            Status::failure(Reason::ServiceUnavailable, message)
-        };
-        let sender = self.lock().get(node).and_then(|agent| agent.sender.clone());
-        let mut sender =
-            sender.ok_or_else(|| unreachable("it is not connected to this server".into()))?;
-        let sent = sender.send_request(request).await;
-        sent.map_err(|err| unreachable(err.to_string()))
-    }
-
-    /// Opens a TCP connection to a port of a pod, through its node's agent: `CONNECT UID:PORT`.
-    ///
-    /// # Errors
-    /// A 503 `Status` if the agent cannot be reached, or cannot reach the port.
-    pub(crate) async fn connect(
-        &self,
-        node: &str,
-        pod: &Uid,
-        port: u16,
-    ) -> Result<TokioIo<Upgraded>, Status> {
-        let failed = |why: &dyn std::fmt::Display| {
-            let message = format!("connect to port {port} of a pod on node {node:?}: {why}");
-            Status::failure(Reason::ServiceUnavailable, message)
-        };
-        let request = Request::connect(format!("{pod}:{port}")).body(empty());
-        let answer = self
-            .send(node, request.map_err(|err| failed(&err))?)
-            .await?;
-        if !answer.status().is_success() {
-            let code = answer.status();
-            let body = Limited::new(answer.into_body(), LINE_MAX)
-                .collect()
-                .await
-                .ok();
-            let said =
-                body.and_then(|body| serde_json::from_slice::<Status>(&body.to_bytes()).ok());
-            return Err(said.map_or_else(|| failed(&code), |said| failed(&said.message)));
-        }
-        let stream = hyper::upgrade::on(answer).await;
-        stream.map(TokioIo::new).map_err(|err| failed(&err))
-    }
-
     /// Has all connected agents ask at once who the servers are and which CAs they trust. One that misses
     /// this asks a little later by itself.
     pub(crate) fn call(&self) {
         let agents = self.lock();
-        for mut sender in agents.values().filter_map(|agent| agent.sender.clone()) {
-            tokio::spawn(async move { tell(&mut sender, "news").await });
+        for sender in agents.values().filter_map(|agent| agent.sender.clone()) {
+            tokio::spawn(async move { tell(&sender, "news").await });
         }
     }
 
@@ -422,16 +321,9 @@ impl Nodes {
     }
 }
 
-fn empty() -> Body {
-    UnsyncBoxBody::new(Empty::new().map_err(|never| match never {}))
-}
-
 /// Tells an agent something, such as why it is refused. One of an older version may not understand.
-async fn tell(sender: &mut SendRequest<Body>, what: &str) {
-    let Ok(request) = Request::get(format!("http://agent/{what}")).body(empty()) else {
-        return;
-    };
-    drop(tokio::time::timeout(TELL_MAX, sender.send_request(request)).await);
+async fn tell(sender: &Link, what: &str) {
+    drop(tokio::time::timeout(TELL_MAX, sender.get(&format!("/{what}"))).await);
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub(crate) use ca::{Ca, requested_key};
 pub(crate) use clients::AlsoExpired;
 pub use error::PkiError;
 pub use tls::Current;
-pub(crate) use tls::{bundle_tls, joining_tls};
+pub(crate) use tls::{bundle_tls, joining_tls, pod_tls};
 
 use crate::auth::{MASTERS, node_user};
 use crate::succession::Succession;

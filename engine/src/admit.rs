@@ -12,7 +12,7 @@ pub(crate) mod field;
 mod identity;
 pub(crate) mod metadata;
 pub(crate) mod names;
-mod resize;
+mod pod_spec;
 mod scale;
 mod security;
 
@@ -28,7 +28,7 @@ use crate::{Stamper, State, ingress_class, service_account};
 
 pub use bind::bind;
 pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_gone};
-pub use resize::resize;
+pub use pod_spec::{ephemeral_containers, resize};
 pub use scale::{read_scale, scale};
 pub use security::{Remarks, remarks};
 

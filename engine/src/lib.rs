@@ -20,6 +20,7 @@ pub mod ownership;
 pub mod patch;
 pub mod plan;
 pub mod pod_security;
+pub mod proxy;
 pub mod rbac;
 pub mod schedule;
 pub mod service_account;

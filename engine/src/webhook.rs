@@ -20,15 +20,17 @@ pub enum Operation {
     Create,
     Update,
     Delete,
+    Connect,
 }
 
 impl Operation {
     /// Its name in rules and reviews, and the kind of its options.
-    const fn words(self) -> (&'static str, &'static str) {
+    const fn words(self) -> (&'static str, Option<&'static str>) {
         match self {
-            Self::Create => ("CREATE", "CreateOptions"),
-            Self::Update => ("UPDATE", "UpdateOptions"),
-            Self::Delete => ("DELETE", "DeleteOptions"),
+            Self::Create => ("CREATE", Some("CreateOptions")),
+            Self::Update => ("UPDATE", Some("UpdateOptions")),
+            Self::Delete => ("DELETE", Some("DeleteOptions")),
+            Self::Connect => ("CONNECT", None),
         }
     }
 }
@@ -124,6 +126,7 @@ impl Attempt<'_> {
         let plural = self.of.kind().info().plural;
         let resource = |of: &Resource| json!({"group": of.group(), "version": of.version(), "resource": plural});
         let (operation, options) = self.operation.words();
+        let options = options.map(|kind| json!({"apiVersion": "meta.k8s.io/v1", "kind": kind}));
         let name = if self.name.is_empty() {
             json::name(new)
         } else {
@@ -142,7 +145,7 @@ impl Attempt<'_> {
             "requestKind": kind(self.of), "requestResource": resource(self.of), "requestSubResource": part,
             "userInfo": {"username": self.user, "groups": groups},
             "object": self.shown(to, new), "oldObject": self.shown(to, old),
-            "dryRun": self.dry_run, "options": {"apiVersion": "meta.k8s.io/v1", "kind": options},
+            "dryRun": self.dry_run, "options": options,
         });
         crate::admit::map(&mut request).retain(|_, value| *value != "");
         let version = format!("admission.k8s.io/{}", to.hook.review_version);

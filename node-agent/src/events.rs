@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use crate::chain::Chain;
 use crate::identity::wall_clock;
-use crate::pod::DesiredPod;
+use crate::pod::{DesiredPod, Role};
 use crate::runtime::PodRef;
 use crate::servers::{Presence, Servers};
 
@@ -81,20 +81,13 @@ impl Events {
         reason: &'static str,
         message: String,
     ) {
-        let is_init = pod
-            .spec()
-            .init_containers
-            .iter()
-            .flatten()
-            .any(|c| c.name == name);
-        let list = if is_init {
-            "initContainers"
-        } else {
-            "containers"
-        };
         // The images of volumes are fetched like those of containers.
-        let is_container = pod.part(name).is_some();
-        let field_path = is_container.then(|| format!("spec.{list}{{{name}}}"));
+        let list = pod.part(name).map(|part| match part.role {
+            Role::Init | Role::Sidecar => "initContainers",
+            Role::Main => "containers",
+            Role::Ephemeral => "ephemeralContainers",
+        });
+        let field_path = list.map(|list| format!("spec.{list}{{{name}}}"));
         let field_path = field_path.unwrap_or_default();
         self.tell(&pod.pod, field_path, tone, reason, message);
     }

@@ -29,6 +29,8 @@ pub struct DesiredPod {
     pub restart: RestartPolicy,
     /// Its containers in the order of their start: init containers and sidecars, then the others.
     pub parts: Vec<Part>,
+    /// Its ephemeral containers, in the type of the others.
+    pub ephemeral: Vec<Container>,
     /// Set while it is being deleted: how long its containers may take to end.
     pub deletion: Option<Duration>,
     /// How long its containers may take to end for other reasons.
@@ -63,6 +65,8 @@ pub enum Role {
     Sidecar,
     /// One of `spec.containers`.
     Main,
+    /// Added to the running pod: runs once, and counts for neither phase nor readiness.
+    Ephemeral,
 }
 
 /// A container of a pod, as far as deciding needs it.
@@ -106,6 +110,10 @@ impl DesiredPod {
             .as_ref()
             .map(|_| meta.deletion_grace_period_seconds.map_or(grace, seconds));
         let status = wire.status.as_ref();
+        let ephemeral = spec.ephemeral_containers.iter().flatten();
+        let ephemeral = Vec::from_iter(
+            ephemeral.filter_map(|one| serde_json::from_value(serde_json::json!(one)).ok()),
+        );
         Some(Self {
             pod,
             restart: match spec.restart_policy.as_deref() {
@@ -113,7 +121,8 @@ impl DesiredPod {
                 Some("OnFailure") => RestartPolicy::OnFailure,
                 _ => RestartPolicy::Always,
             },
-            parts: parts(spec, status),
+            parts: parts(spec, &ephemeral, status),
+            ephemeral,
             deletion,
             grace,
             terminal: matches!(
@@ -157,6 +166,7 @@ impl DesiredPod {
                 .iter()
                 .flatten()
                 .chain(&spec.containers)
+                .chain(&self.ephemeral)
         })
     }
 
@@ -177,7 +187,7 @@ impl DesiredPod {
     }
 }
 
-fn parts(spec: &PodSpec, status: Option<&PodStatus>) -> Vec<Part> {
+fn parts(spec: &PodSpec, ephemeral: &[Container], status: Option<&PodStatus>) -> Vec<Part> {
     let inits = spec.init_containers.iter().flatten().map(|container| {
         let sidecar = container.restart_policy.as_deref() == Some("Always");
         (container, if sidecar { Role::Sidecar } else { Role::Init })
@@ -188,6 +198,7 @@ fn parts(spec: &PodSpec, status: Option<&PodStatus>) -> Vec<Part> {
         .map(|container| (container, Role::Main));
     inits
         .chain(mains)
+        .chain(ephemeral.iter().map(|one| (one, Role::Ephemeral)))
         .map(|(container, role)| part(container, role, status))
         .collect()
 }
@@ -234,6 +245,7 @@ fn known<'a>(status: Option<&'a PodStatus>, name: &str) -> Option<&'a ContainerS
     let inits = status.init_container_statuses.iter().flatten();
     inits
         .chain(status.container_statuses.iter().flatten())
+        .chain(status.ephemeral_container_statuses.iter().flatten())
         .find(|container| container.name == name)
 }
 

@@ -25,12 +25,13 @@ impl PodLimit {
         for (part, container) in pod.parts.iter().zip(pod.containers()) {
             let own = limit(container, resource);
             is_set |= own.is_some();
-            is_complete &= own.is_some();
+            is_complete &= own.is_some() || part.role == Role::Ephemeral;
             let with = steady.saturating_add(own.unwrap_or(0));
             match part.role {
                 // It runs beside the sidecars before it, and has ended when the next one starts.
                 Role::Init => peak = peak.max(with),
                 Role::Sidecar | Role::Main => steady = with,
+                Role::Ephemeral => {}
             }
         }
         Self {

@@ -48,6 +48,9 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
     let old = facts.pod.wire.status.clone().unwrap_or_default();
     let reported = containers::report(facts);
     let (phase, cause) = phase::of(facts, &reported);
+    let (ephemeral, reported): (Vec<_>, Vec<_>) = reported
+        .into_iter()
+        .partition(|one| one.role == Role::Ephemeral);
     let (inits, mains): (Vec<_>, Vec<_>) = reported
         .into_iter()
         .partition(|container| container.role != Role::Main);
@@ -56,13 +59,7 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
             .iter()
             .filter(|c| c.role == Role::Sidecar)
             .all(|c| c.status.ready);
-    let initialized = inits.iter().all(|container| match container.role {
-        Role::Init => container.has_succeeded(),
-        Role::Sidecar => container.status.started.unwrap_or(false),
-        Role::Main => true,
-    }) || mains
-        .iter()
-        .any(|container| container.status.container_id.is_some());
+    let initialized = is_initialized(&inits, &mains);
     let progress = Progress {
         phase,
         initialized,
@@ -89,6 +86,7 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
         conditions: Some(conditions),
         init_container_statuses: statuses(inits),
         container_statuses: statuses(mains),
+        ephemeral_container_statuses: statuses(ephemeral),
         host_ips: node_ip.clone().map(|ip| vec![HostIP { ip }]),
         host_ip: node_ip,
         pod_ips: pod_ip.clone().map(|ip| vec![PodIP { ip }]),
@@ -97,6 +95,16 @@ pub fn status(facts: &Facts<'_>) -> PodStatus {
         qos_class: Some(qos::class(&facts.pod.spec()).into()),
         ..old
     }
+}
+
+fn is_initialized(inits: &[containers::Reported], mains: &[containers::Reported]) -> bool {
+    inits.iter().all(|container| match container.role {
+        Role::Init => container.has_succeeded(),
+        Role::Sidecar => container.status.started.unwrap_or(false),
+        Role::Main | Role::Ephemeral => true,
+    }) || mains
+        .iter()
+        .any(|container| container.status.container_id.is_some())
 }
 
 /// The body of the strategic merge patch that brings a status to the servers. The uid makes it miss a

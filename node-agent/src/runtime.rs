@@ -11,6 +11,7 @@ mod disk;
 pub mod docker;
 mod error;
 mod observed;
+mod process;
 mod progress;
 pub mod simulated;
 mod space;
@@ -24,6 +25,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::Stream;
 use skiff_api::Millis;
+use skiff_streams::Stdio;
+use tokio::net::TcpStream;
 
 pub use disk::Disk;
 pub use error::{RuntimeError, Step};
@@ -31,6 +34,7 @@ pub use observed::{
     ContainerState, EngineInfo, ImageInfo, ImageSummary, NodeNetwork, Observed, ObservedContainer,
     ObservedSandbox, Stock,
 };
+pub use process::{Process, Resize};
 pub use progress::Progress;
 pub use space::MountSpace;
 pub use spec::{
@@ -178,6 +182,18 @@ pub trait Runtime: Send + Sync + 'static {
     /// Runs a command in a running container and collects what it says. Dropping the answer ends the
     /// command.
     fn exec<'a>(&'a self, id: &'a ContainerId, exec: &'a ExecSpec) -> Answer<'a, ExecOutcome>;
+
+    /// Starts a command in a running container, with its streams open. Without a command, attaches to the
+    /// container's main process.
+    fn open<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        command: Option<&'a [String]>,
+        stdio: Stdio,
+    ) -> Answer<'a, Process>;
+
+    /// Connects to a port on the loopback of a running sandbox.
+    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> Answer<'a, TcpStream>;
 
     /// Wake-ups: one for each change the engine reports on this node's containers. A wake-up only
     /// says "look again". The stream ends when the engine goes away; opening it again, and listing

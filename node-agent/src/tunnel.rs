@@ -7,6 +7,7 @@ mod beats;
 mod connect;
 mod fleet;
 mod logs;
+mod session;
 #[cfg(test)]
 mod tests;
 mod word;
@@ -48,12 +49,15 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Requests at the same time on one connection: people who follow logs, mostly.
-const STREAMS_MAX: u32 = 256;
+/// Requests at the same time on one connection. A server gives half of them to its clients.
+const STREAMS_MAX: u32 = 1024;
 
-/// Bytes of an image that may be under way to this node. Answers to pings queue behind them: over a line
-/// of 2 Mbit/s for a second.
+/// Unread bytes of one request. The connection has room for all requests together, so a process that does not
+/// read its input holds up no other one.
 const WINDOW: u32 = 256 << 10;
+
+/// The longest record of a session fits into one frame.
+const FRAME_MAX: u32 = 64 << 10;
 
 /// What the requests are answered from.
 pub struct Tunnel {
@@ -243,7 +247,8 @@ impl Tunnel {
             .keep_alive_timeout(PING_TIMEOUT)
             .max_concurrent_streams(STREAMS_MAX)
             .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(WINDOW)
+            .initial_connection_window_size(2 * STREAMS_MAX * WINDOW)
+            .max_frame_size(FRAME_MAX)
             .serve_connection(TokioIo::new(stream), service)
             .await
     }

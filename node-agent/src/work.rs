@@ -1,6 +1,7 @@
 //! Does what was planned for one pod, step by step. Decides nothing: a step that fails is noted,
 //! the steps that need it are left out, and the next plan takes it from there.
 
+mod ephemeral;
 mod grant;
 mod image;
 mod image_volume;
@@ -296,7 +297,7 @@ impl Work {
             .container(whose, Tone::Warning, event_reason(kind), message);
         desired
             .part(name)
-            .is_some_and(|part| part.role == Role::Main)
+            .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
     }
 
     /// Whether the pod is to go on, which a sandbox that cannot be removed must not prevent.

@@ -2,6 +2,7 @@
 import io.fabric8.kubernetes.api.model.*;
 import io.fabric8.kubernetes.client.*;
 import io.fabric8.kubernetes.client.informers.ResourceEventHandler;
+import java.io.*;
 import java.util.*;
 import java.util.concurrent.*;
 
@@ -27,6 +28,19 @@ class Fabric8 {
       var life = "[ADDED, MODIFIED, DELETED]";
       row("watch", List.of(watched.take(), watched.take(), watched.take()), life);
       row("inform", List.of(informed.take(), informed.take(), informed.take()), life);
+
+      var talker = client.pods().inNamespace("default").load("talker.yaml");
+      talker.create();
+      talker.waitUntilReady(60, TimeUnit.SECONDS);
+      talker.watchLog().getOutput().read();
+      var out = new ByteArrayOutputStream();
+      row("exec", talker.writingOutput(out).exec("sh", "-c", "printf out; exit 3").exitCode().get() + " " + out, "3 out");
+      var noise = new byte[1 << 20];
+      new Random(1).nextBytes(noise);
+      var sent = talker.file("/noise").upload(new ByteArrayInputStream(noise));
+      row("copy", sent + " " + Arrays.equals(noise, talker.file("/noise").read().readAllBytes()), "true true");
+      var page = java.net.URI.create("http://127.0.0.1:" + talker.portForward(80).getLocalPort()).toURL();
+      row("portForward", new String(page.openStream().readAllBytes()), "ahoy\n");
     }
     System.exit(0);
   }

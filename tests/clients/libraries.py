@@ -1,5 +1,5 @@
 """Drives the Python clients, and prints rows of docs/compatibility.md."""
-import asyncio
+import asyncio, socket
 import kr8s.objects, kubernetes, kubernetes_asyncio, lightkube, lightkube.generic_resource
 from lightkube.resources.core_v1 import Pod
 
@@ -30,6 +30,18 @@ row("kubernetes: scale", lambda: apps.patch_namespaced_deployment_scale("web", N
 boats = dynamic.resources.get(api_version="example.com/v1", kind="Boat")
 row("kubernetes: apply a custom object", lambda: boats.server_side_apply(boat("a"), field_manager="a").spec.sail, "white")
 row("kubernetes: exec", lambda: kubernetes.stream.stream(core.connect_get_namespaced_pod_exec, "talker", NS, command=["echo"], stdout=True), "\n")
+def copy():
+    command = ["sh", "-c", "head -c 100000 >copied; cat copied; exit 3"]
+    session = kubernetes.stream.stream(core.connect_get_namespaced_pod_exec, "talker", NS, command=command, stdin=True, stdout=True, _preload_content=False)
+    session.write_stdin("x" * 100000)
+    session.run_forever(60)
+    return len(session.read_stdout()), session.returncode
+def page(connection):
+    connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
+    return "ahoy\n" in connection.makefile()
+row("kubernetes: copy", copy, (100000, 3))
+row("kubernetes: port-forward", lambda: page(kubernetes.stream.portforward(core.connect_get_namespaced_pod_portforward, "talker", NS, ports="80").socket(80)), True)
+row("kubernetes: proxy", lambda: kubernetes.client.CoreV1Api().connect_get_namespaced_pod_proxy_with_path("talker", NS, "index.html"), "ahoy\n")
 
 run = asyncio.new_event_loop().run_until_complete
 client = run(kubernetes_asyncio.config.new_client_from_config())
@@ -45,6 +57,11 @@ run(client.close())
 talker, web = kr8s.objects.Pod.get("talker"), kr8s.objects.Deployment.get("web")
 row("kr8s: watch", lambda: next(kr8s.watch("nodes"))[1].name, "node-1")
 row("kr8s: log", lambda: list(talker.logs()), ["ahoy"])
+row("kr8s: exec", lambda: talker.exec(["echo"]).stdout, b"\n")
+def forward():
+    with talker.portforward(80, local_port="auto") as port:
+        return page(socket.create_connection(("127.0.0.1", port), 60))
+row("kr8s: port-forward", forward, True)
 row("kr8s: scale", lambda: web.scale(1) or web.replicas, 1)
 row("kr8s: list custom objects", lambda: [found.name for found in kr8s.get("boats")], ["a", "b"])
 

@@ -2,14 +2,17 @@
 
 use skiff_tests::clients::{assert_section, installed, shell};
 use skiff_tests::cluster::Cluster;
+use skiff_tests::given::BUSYBOX;
 
 #[test]
-fn fabric8_applies_watches_and_informs() {
+fn fabric8_applies_watches_and_connects_to_pods() {
     let jars = installed("spark/pyspark/jars");
     let line = format!(
         "java -XX:TieredStopAtLevel=1 -cp '{}/*' Fabric8.java",
         jars.display()
     );
-    let rows = shell(&Cluster::server(), "spark", &line).ok();
+    let cluster = Cluster::dev(1);
+    cluster.engine.busybox_image(BUSYBOX);
+    let rows = shell(&cluster, "spark", &line).ok();
     assert_section("Java", &Vec::from_iter(rows.lines().map(str::to_owned)));
 }

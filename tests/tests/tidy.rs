@@ -98,11 +98,12 @@ fn the_deciding_core_has_no_runtime_and_no_io() {
 
 #[test]
 fn dependencies_between_crates_only_go_down() {
-    let allowed: [(&str, &[&str]); 11] = [
+    let allowed: [(&str, &[&str]); 12] = [
         ("skiff-api", &[]),
         ("skiff-engine", &["skiff-api"]),
         ("skiff-store", &["skiff-api", "skiff-engine"]),
         ("skiff-door", &[]),
+        ("skiff-streams", &[]),
         ("skiff-client", &["skiff-api"]),
         (
             "skiff-network",
@@ -120,11 +121,18 @@ fn dependencies_between_crates_only_go_down() {
                 "skiff-door",
                 "skiff-network",
                 "skiff-gateway",
+                "skiff-streams",
             ],
         ),
         (
             "skiff-control-plane",
-            &["skiff-api", "skiff-door", "skiff-engine", "skiff-store"],
+            &[
+                "skiff-api",
+                "skiff-door",
+                "skiff-engine",
+                "skiff-store",
+                "skiff-streams",
+            ],
         ),
         (
             "skiff-sim",
@@ -134,6 +142,7 @@ fn dependencies_between_crates_only_go_down() {
                 "skiff-door",
                 "skiff-engine",
                 "skiff-store",
+                "skiff-streams",
                 "skiff-control-plane",
                 "skiff-network",
                 "skiff-gateway",
@@ -281,6 +290,7 @@ fn sources() -> Vec<Source> {
         "client",
         "control-plane",
         "door",
+        "streams",
         "engine",
         "node-agent",
         "shop",

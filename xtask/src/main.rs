@@ -30,8 +30,9 @@ usage: cargo xtask VERB
   check            format, lints, dependency rules and house rules; writes nothing
   fix              what `check` asks for and a tool can do by itself
   bench [NAME]…    boot, memory, api, api3, roles, pods, rollout, outage, services, gateway, failover,
-                   slowdisk (all, if none is named); --json FILE, --kills N of failover (30),
-                   --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway (5);
+                   streams, slowdisk (all, if none is named); --json FILE, --kills N of failover (30),
+                   --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway (5),
+                   --megabytes N of streams (1000);
                    --dist measures the binary as it is shipped: smaller, and long to build;
                    api brings api3 along; failover measures etcd too where Debian's is installed
   sim [ARGS…]      a thousand simulated clusters; --seeds N, --from N, or arguments of `skiff sim`

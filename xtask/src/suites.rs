@@ -96,7 +96,24 @@ pub(crate) const SUITES: &[Suite] = &[
     },
     Suite {
         name: "clients_java",
-        needs: &[Need::Skiff, Need::Clients, Need::Fabric8],
+        needs: &[
+            Need::Skiff,
+            Need::Docker,
+            Need::Busybox,
+            Need::Network,
+            Need::Clients,
+            Need::Fabric8,
+        ],
+    },
+    Suite {
+        name: "streams",
+        needs: &[
+            Need::Skiff,
+            Need::Docker,
+            Need::Busybox,
+            Need::Network,
+            Need::Clients,
+        ],
     },
     Suite {
         name: "services",

@@ -15,6 +15,11 @@ pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &m
             "/initContainerStatuses",
         ),
         ("Containers", "/containers", "/containerStatuses"),
+        (
+            "Ephemeral Containers",
+            "/ephemeralContainers",
+            "/ephemeralContainerStatuses",
+        ),
     ];
     for (heading, field, status_field) in lists {
         let containers = json::items(spec, field);

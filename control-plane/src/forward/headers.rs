@@ -121,7 +121,7 @@ pub(super) fn is_not_leader<B>(response: &Response<B>) -> bool {
 }
 
 /// Drops what concerns one connection only, and everything that only servers may say.
-pub(super) fn strip(headers: &mut HeaderMap) {
+pub(crate) fn strip(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)
         .iter()

@@ -117,7 +117,7 @@ pub(super) async fn change(
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
         let new = admitted(call, &state, old, &mut wanted).await?;
         let (turn, new) = call.api.allocate(part, new).await?;
-        if part.is_none() {
+        if matches!(part, None | Some(Subresource::EphemeralContainers)) {
             create::remark(call, &state, Some(old), &new);
         }
         let done = if new.same_content(old) {
@@ -180,6 +180,9 @@ async fn admitted(
         Some(Subresource::Scale) if !applies_scale => admit::scale(old, value, &request)?,
         Some(Subresource::Scale) | None => admit::update(old, value, &request)?,
         Some(Subresource::Resize) => admit::resize(old, value, &request)?,
+        Some(Subresource::EphemeralContainers) => {
+            admit::ephemeral_containers(old, value, &request)?
+        }
         Some(_) => admit::update_status(old, value, &request)?,
     };
     call.authorize_change(Change::Update(old, &new), state)?;

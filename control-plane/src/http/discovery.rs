@@ -306,11 +306,15 @@ fn subresource(of: &Resource, part: Subresource) -> Value {
 
 const fn subresource_verbs(part: Subresource) -> &'static [&'static str] {
     match part {
-        Subresource::Status | Subresource::Approval | Subresource::Scale | Subresource::Resize => {
-            &["get", "patch", "update"]
-        }
+        Subresource::Status
+        | Subresource::Approval
+        | Subresource::Scale
+        | Subresource::Resize
+        | Subresource::EphemeralContainers => &["get", "patch", "update"],
         Subresource::Log => &["get"],
         Subresource::Eviction | Subresource::Token | Subresource::Binding => &["create"],
+        Subresource::Exec | Subresource::Attach | Subresource::PortForward => &["create", "get"],
+        Subresource::Proxy => &["create", "delete", "get", "patch", "update"],
     }
 }
 

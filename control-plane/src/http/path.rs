@@ -161,7 +161,9 @@ impl Target {
         let (name, subresource) = match rest {
             [] => (None, None),
             [name] => (Some(*name), None),
-            [name, part] => (Some(*name), Some(subresource(&of, part)?)),
+            [name, part] | [name, part @ "proxy", ..] => {
+                (Some(*name), Some(subresource(&of, part)?))
+            }
             _ => return None,
         };
         (name != Some("")).then(|| Self {
@@ -171,6 +173,14 @@ impl Target {
             subresource,
         })
     }
+}
+
+/// Whether a path names a subresource that connects to a pod. Every server has its own way to each agent.
+pub(crate) fn leads_into_pod(path: &str) -> bool {
+    let part = path
+        .strip_prefix("/api/v1/namespaces/")
+        .and_then(|rest| rest.split('/').nth(3));
+    part.is_some_and(|part| Subresource::CONNECTING.iter().any(|one| one.path() == part))
 }
 
 fn subresource(of: &Resource, part: &str) -> Option<Subresource> {

@@ -47,7 +47,7 @@ pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
     options(&call.query, &mut path)?;
     let (parts, body) = call.api.nodes.get(&node, &path).await?.into_parts();
     let media = media(parts.headers.get(CONTENT_TYPE));
-    Ok(reply::with_body(parts.status, media, Body::new(body)))
+    Ok(reply::with_body(parts.status, media, body))
 }
 
 /// What the output is to be taken for: text, or the JSON of a refusal. A page of a stolen node would be
@@ -58,7 +58,7 @@ fn media(said: Option<&HeaderValue>) -> HeaderValue {
 }
 
 /// The container that is meant.
-fn container(pod: &Object, named: Option<&str>) -> Result<String, Refused> {
+pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Refused> {
     let value = pod.to_value();
     let bad = |message: String| Err(refuse(Reason::BadRequest, message));
     let names = |list: &str| {
@@ -88,7 +88,12 @@ fn container(pod: &Object, named: Option<&str>) -> Result<String, Refused> {
             ));
         }
     };
-    if main.iter().chain(&init).any(|one| one == name) {
+    if main
+        .iter()
+        .chain(&init)
+        .chain(&names("ephemeralContainers"))
+        .any(|one| one == name)
+    {
         return Ok(name.to_owned());
     }
     bad(format!(

@@ -1,12 +1,9 @@
-//! Answers: JSON bodies, `Status` bodies, warnings. The only place that builds responses.
+//! Answers: JSON bodies, `Status` bodies, warnings.
 
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
-use http::header::{
-    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER,
-    SEC_WEBSOCKET_ACCEPT, UPGRADE,
-};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 use hyper::body::Body as _;
 use serde::Serialize;
@@ -45,17 +42,6 @@ pub(crate) fn without_body(response: Response) -> Response {
         head.headers.insert(CONTENT_LENGTH, length.into());
     }
     Response::from_parts(head, Body::empty())
-}
-
-/// The answer behind which the connection is a WebSocket.
-pub(crate) fn websocket(accept: HeaderValue) -> Response {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let headers = response.headers_mut();
-    headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-    headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
-    response
 }
 
 /// An answer of JSON bytes.

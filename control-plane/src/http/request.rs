@@ -54,6 +54,8 @@ impl Verb {
                     | Subresource::Approval
                     | Subresource::Scale
                     | Subresource::Resize
+                    | Subresource::EphemeralContainers
+                    | Subresource::Proxy
             )
         );
         let verb = match (method.as_str(), target.subresource) {
@@ -65,9 +67,16 @@ impl Verb {
             ("POST", Some(Subresource::Binding | Subresource::Eviction | Subresource::Token)) => {
                 Self::Create
             }
+            // A WebSocket begins with a GET, and the right to read must not give a shell.
+            (
+                "GET" | "POST",
+                Some(Subresource::Exec | Subresource::Attach | Subresource::PortForward),
+            )
+            | ("POST", Some(Subresource::Proxy)) => Self::Create,
+            ("OPTIONS", Some(Subresource::Proxy)) => Self::Get,
             ("PUT", _) if named && is_written => Self::Update,
             ("PATCH", _) if named && is_written => Self::Patch,
-            ("DELETE", None) if named => Self::Delete,
+            ("DELETE", None | Some(Subresource::Proxy)) if named => Self::Delete,
             ("DELETE", None) if target.kind() != Kind::Namespace => Self::DeleteCollection,
             _ => return Err(not_allowed()),
         };

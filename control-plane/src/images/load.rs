@@ -16,9 +16,8 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::{Stream, StreamExt as _, stream};
-use http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited, StreamBody};
-use hyper::body::Frame;
+use http::StatusCode;
+use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, Status};
 use skiff_engine::State;
@@ -30,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::auth::Identity;
 use crate::http::query::Query;
 use crate::http::reply::{Refused, refuse, retry_after, status, value};
-use crate::nodes::{self, Nodes};
+use crate::nodes::Nodes;
 
 /// Archives that pass through at once; each holds some pieces for each node.
 const LOADS_MAX: usize = 4;
@@ -151,10 +150,7 @@ impl Loads {
     }
 
     async fn ask(&self, node: &str, pieces: mpsc::Receiver<Piece>) -> Result<Value, String> {
-        let body = nodes::Body::new(StreamBody::new(frames(pieces)));
-        let request = Request::post("http://agent/images").body(body);
-        let request = request.map_err(|error| error.to_string())?;
-        let answer = self.nodes.send(node, request).await;
+        let answer = self.nodes.post(node, "/images", frames(pieces)).await;
         let answer = answer.map_err(|status| status.message)?;
         let is_good = answer.status().is_success();
         let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect();
@@ -194,11 +190,11 @@ fn targets<'a>(
 }
 
 /// The body of a request to an agent. It breaks off if the archive does.
-fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Frame<Bytes>>> + Send {
+fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::unfold(Some(pieces), async |pieces| {
         let mut pieces = pieces?;
         match pieces.recv().await {
-            Some(Piece::Data(data)) => Some((Ok(Frame::data(data)), Some(pieces))),
+            Some(Piece::Data(data)) => Some((Ok(data), Some(pieces))),
             Some(Piece::End) => None,
             None => Some((Err(io::ErrorKind::UnexpectedEof.into()), None)),
         }
@@ -262,10 +258,7 @@ mod tests {
     async fn received(pieces: mpsc::Receiver<Piece>) -> (String, bool) {
         let frames: Vec<_> = frames(pieces).collect().await;
         let is_whole = frames.iter().all(Result::is_ok);
-        let data = frames
-            .into_iter()
-            .flatten()
-            .filter_map(|frame| frame.into_data().ok());
+        let data = frames.into_iter().flatten();
         let text = data.map(|data| String::from_utf8(data.to_vec()).unwrap());
         (text.collect(), is_whole)
     }

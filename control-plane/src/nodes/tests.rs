@@ -1,8 +1,11 @@
 use std::future::pending;
 
-use http_body_util::{Full, StreamBody};
-use hyper::body::Frame;
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Frame, Incoming};
 use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 use tokio::sync::mpsc;
 
@@ -30,13 +33,13 @@ pub(crate) fn agent(
                         let line = lines.recv().await?;
                         Some((Ok::<_, hyper::Error>(Frame::data(Bytes::from(line))), lines))
                     });
-                    StreamBody::new(lines).boxed()
+                    BodyExt::boxed(StreamBody::new(lines))
                 }
                 None if path == "/endless" => {
                     let more =
                         || Ok::<_, hyper::Error>(Frame::data(Bytes::from(vec![0; 16 << 10])));
                     let body = futures_util::stream::repeat_with(more);
-                    StreamBody::new(body).boxed()
+                    BodyExt::boxed(StreamBody::new(body))
                 }
                 None => Full::new(Bytes::from(path))
                     .map_err(|never| match never {})
@@ -47,6 +50,7 @@ pub(crate) fn agent(
     });
     tokio::spawn(async move {
         hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+            .max_concurrent_streams(None)
             .serve_connection(TokioIo::new(stream), service)
             .await
     });
@@ -97,11 +101,14 @@ async fn logs_that_nobody_reads_on_do_not_stop_the_heartbeats() {
     });
     until(|| nodes.heartbeats().silent.contains_key("n1")).await;
     let mut unread = Vec::new();
-    for _ in 0..20 {
+    for _ in 0..link::CLIENTS_MAX {
         let mut answer = nodes.get("n1", "/endless").await.unwrap();
         answer.body_mut().frame().await.unwrap().unwrap();
         unread.push(answer);
     }
+    assert_eq!(nodes.get("n1", "/").await.unwrap_err().code, 429);
+    unread.pop();
+    nodes.get("n1", "/").await.unwrap();
     let mut news = nodes.applied_news();
     for beat in [
         "{\"agentId\":\"a\",\"applied\":7}\n",

@@ -101,6 +101,14 @@ pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
     Ok(trusting(Whom::Bundle(certificates))?.with_no_client_auth())
 }
 
+/// TLS of the proxy to a pod. Any certificate is taken, as in Kubernetes: the pod's agent makes the connection.
+///
+/// # Errors
+/// If rustls has no protocol version to offer.
+pub(crate) fn pod_tls() -> Result<ClientConfig, Error> {
+    Ok(trusting(Whom::Anybody)?.with_no_client_auth())
+}
+
 fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
     let provider = Arc::new(ring::default_provider());
     let trust = Trust {
@@ -117,6 +125,8 @@ fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, 
 /// Whose word counts for who a server is.
 #[derive(Debug)]
 enum Whom {
+    /// Every certificate.
+    Anybody,
     /// The one CA that has this hash, if the server shows it.
     Pinned(String),
     /// These certificates, and those that they have signed.
@@ -136,6 +146,7 @@ impl Trust {
     fn roots(&self, shown: &[CertificateDer<'_>]) -> Result<RootCertStore, Error> {
         let mut roots = RootCertStore::empty();
         match &self.whom {
+            Whom::Anybody => {}
             Whom::Cluster(authorities) => return authorities.borrow().roots(),
             Whom::Pinned(hash) => {
                 let ca = shown.iter().find(|cert| sha256_hex(cert) == *hash);
@@ -179,6 +190,9 @@ impl ServerCertVerifier for Trust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if matches!(self.whom, Whom::Anybody) {
+            return Ok(ServerCertVerified::assertion());
+        }
         if matches!(&self.whom, Whom::Bundle(all) if all.contains(end_entity)) {
             return verify_listed(end_entity, server_name, now);
         }

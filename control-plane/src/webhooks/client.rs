@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
-use crate::nodes::Nodes;
+use crate::nodes::{Caller, Nodes};
 use crate::pki::bundle_tls;
 
 /// Calls to one webhook at once: one that hangs uses up neither descriptors nor an agent's streams.
@@ -153,7 +153,7 @@ impl Webhooks {
         let stream: Box<dyn Stream> = match &backend {
             Backend::Pod { node, uid, port } => Box::new(
                 self.nodes
-                    .connect(node, uid, *port)
+                    .connect(node, Caller::Server, uid, *port)
                     .await
                     .map_err(|status| status.message)?,
             ),

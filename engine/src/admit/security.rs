@@ -76,7 +76,12 @@ fn has_images_of(pod: &Value, before: &Object) -> bool {
 }
 
 fn images(pod: &Value) -> Vec<Option<&Value>> {
-    let lists = ["/spec/initContainers", "/spec/containers"].into_iter();
+    let lists = [
+        "/spec/initContainers",
+        "/spec/containers",
+        "/spec/ephemeralContainers",
+    ]
+    .into_iter();
     let containers = lists.filter_map(|list| pod.pointer(list)?.as_array());
     let containers = containers.flatten();
     containers.map(|container| container.get("image")).collect()

@@ -4,6 +4,7 @@ mod container;
 mod defaults;
 mod dns;
 mod doubles;
+mod ephemeral;
 mod probe;
 mod qos;
 mod resize;
@@ -25,6 +26,7 @@ use crate::admit::{entry, map};
 use crate::{State, service_account};
 
 pub(super) use defaults::template as default_template;
+pub(crate) use ephemeral::validate_additions;
 pub(crate) use resize::validate_resize;
 pub(super) use scheduling::selector_problems;
 pub(super) use spec::template as validate_template;
@@ -35,6 +37,12 @@ pub(super) static RULES: Rules = Rules {
     first_status: |pod| Some(first_status(pod)),
     validate: |pod, errors| spec::validate(&pod.field("spec"), errors),
     validate_update: update::validate_update,
+    validate_among: |_, old, pod, errors| {
+        if old.is_none() {
+            let detail = "cannot be set on create; use the ephemeralcontainers subresource";
+            ephemeral::forbid(pod, detail, errors);
+        }
+    },
     validate_status,
     warn,
     pod: Some(""),

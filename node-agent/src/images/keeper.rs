@@ -236,10 +236,8 @@ impl ImageKeeper {
 
     async fn uses(&self, stock: &Stock, desired: &Desired) -> Uses {
         let pods = desired.pods.values();
-        let specs = pods.filter(|pod| !pod.terminal).map(|pod| pod.spec());
-        let images = specs.flat_map(|spec| {
-            let inits = spec.init_containers.iter().flatten();
-            let all = inits.chain(&spec.containers);
+        let images = pods.filter(|pod| !pod.terminal).flat_map(|pod| {
+            let (spec, all) = (pod.spec(), pod.containers());
             let volumes = spec.volumes.iter().flatten();
             let volumes = volumes.filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
             let names = all.filter_map(|container| container.image.as_deref());

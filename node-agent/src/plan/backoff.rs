@@ -19,6 +19,7 @@ const RECOVERED: Duration = Duration::from_secs(600);
 pub(super) fn will_restart(pod: &DesiredPod, part: &Part, code: i64) -> bool {
     let policy = match part.role {
         Role::Sidecar => RestartPolicy::Always,
+        Role::Ephemeral => RestartPolicy::Never,
         Role::Main => pod.restart,
         // An init container that succeeded is done, whatever the policy.
         Role::Init if pod.restart == RestartPolicy::Always => RestartPolicy::OnFailure,

@@ -3,7 +3,7 @@
 
 use super::backoff::will_restart;
 use super::exit_code;
-use crate::pod::{DesiredPod, Part};
+use crate::pod::{DesiredPod, Part, Role};
 use crate::runtime::{ContainerState, ObservedContainer, SandboxId};
 use crate::sight::Sight;
 
@@ -20,7 +20,8 @@ pub fn init_is_done(
         let latest = sight.latest(&part.name);
         latest.filter(|container| Some(&container.sandbox) == sandbox)
     };
-    let mut later = pod.parts.iter().skip_while(|part| part.name != init.name);
+    let in_line = pod.parts.iter().filter(|part| part.role != Role::Ephemeral);
+    let mut later = in_line.skip_while(|part| part.name != init.name);
     let own = later.next().and_then(here).and_then(exit_code);
     let was_started = |part| here(part).is_some_and(|one| one.state != ContainerState::Created);
     own == Some(0) || later.any(was_started)

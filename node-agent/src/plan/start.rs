@@ -98,6 +98,15 @@ impl<'a> Starter<'a> {
         if self.inits() == Line::Moves {
             self.mains();
         }
+        // Ephemeral containers do not wait in line: a pod that is stuck there is worth debugging.
+        for part in &self.pod.parts {
+            if part.role == Role::Ephemeral
+                && part.attempts_known == 0
+                && matches!(self.sight.started(&part.name), [None, _])
+            {
+                self.start(part);
+            }
+        }
     }
 
     /// Init containers and sidecars, one after the other.
@@ -115,7 +124,7 @@ impl<'a> Starter<'a> {
                 Role::Init if init_is_done(pod, self.sight, self.sandbox, part) => Line::Moves,
                 Role::Init => self.init(part),
                 Role::Sidecar => self.sidecar(part),
-                Role::Main => return Line::Moves,
+                Role::Main | Role::Ephemeral => return Line::Moves,
             };
             if line == Line::Waits && !begun {
                 return Line::Waits;

@@ -704,3 +704,21 @@ fn an_end_that_only_the_servers_know_of_counts() {
         assert_eq!(show(&plan.actions), expected, "{name}");
     }
 }
+
+#[test]
+fn an_ephemeral_container_runs_once_and_waits_for_nothing() {
+    let mut wire = json!(pod("Always", "i:init a").wire);
+    wire["spec"]["ephemeralContainers"] = json!([{"name": "e"}]);
+    let pod = DesiredPod::read(serde_json::from_value(wire).unwrap()).unwrap();
+    for (exists, expected) in [
+        ("sb0 i0+", "+e0"),
+        ("sb0 i0+ e0+", ""),
+        ("sb0 i0=0 a0+ e0=1@700", ""),
+    ] {
+        assert_eq!(
+            show(&planned(&pod, &sight(exists)).actions),
+            expected,
+            "{exists}"
+        );
+    }
+}

@@ -107,6 +107,7 @@ fn one(facts: &Facts<'_>, part: &Part) -> Reported {
     let ready = match part.role {
         Role::Init => matches!(latest.state, ContainerState::Exited { code: 0, .. }),
         Role::Sidecar | Role::Main => running && verdict.ready,
+        Role::Ephemeral => false,
     };
     let status = ContainerStatus {
         name: part.name.to_string(),

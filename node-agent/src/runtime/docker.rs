@@ -18,9 +18,11 @@ mod image;
 mod left;
 mod list;
 mod logs;
+mod loopback;
 mod names;
 mod network;
 mod pause;
+mod process;
 mod space;
 mod stock;
 mod update;
@@ -35,12 +37,14 @@ use bollard::query_parameters::{
     StartContainerOptions, StopContainerOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
+use skiff_streams::Stdio;
+use tokio::net::TcpStream;
 
 use super::{
     Answer, Answers, Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, EngineInfo,
     ExecOutcome, ExecSpec, ImageInfo, ImageSummary, LogChunk, LogOptions, MountSpace, NetworkSpec,
-    NodeNetwork, Observed, Progress, Resources, Runtime, RuntimeError, SandboxId, SandboxSpec,
-    Step, Stock, Wake,
+    NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError, SandboxId,
+    SandboxSpec, Step, Stock, Wake,
 };
 pub use archive::save;
 use error::{Subject, classify, within};
@@ -387,6 +391,25 @@ impl Runtime for DockerRuntime {
 
     fn exec<'a>(&'a self, id: &'a ContainerId, exec: &'a ExecSpec) -> Answer<'a, ExecOutcome> {
         Box::pin(exec::exec(&self.docker, id, exec))
+    }
+
+    fn open<'a>(
+        &'a self,
+        id: &'a ContainerId,
+        command: Option<&'a [String]>,
+        stdio: Stdio,
+    ) -> Answer<'a, Process> {
+        Box::pin(process::open(
+            &self.docker,
+            &self.socket,
+            id,
+            command,
+            stdio,
+        ))
+    }
+
+    fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> Answer<'a, TcpStream> {
+        Box::pin(loopback::dial(&self.docker, id, port))
     }
 
     fn events(&self) -> Answers<Wake> {

@@ -49,6 +49,8 @@ pub enum Step {
     Logs,
     /// Running a command in a container.
     Exec,
+    /// Connecting to a port of a pod.
+    Dial,
     /// Following the engine's events.
     Events,
 }
@@ -77,6 +79,7 @@ impl fmt::Display for Step {
             Self::Disk => "look at the engine's disk",
             Self::Logs => "read the log",
             Self::Exec => "run a command",
+            Self::Dial => "connect to localhost in the pod",
             Self::Events => "follow events",
         })
     }

@@ -17,13 +17,15 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use skiff_api::Millis;
+use skiff_streams::Stdio;
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::{
     Answer, Answers, Archive, Container, ContainerId, ContainerSpec, Credentials, Disk, EngineInfo,
     ExecOutcome, ExecSpec, ImageInfo, ImageSummary, LogChunk, LogOptions, LogStream, MountSpace,
-    NetworkSpec, NodeNetwork, Observed, Progress, Resources, Runtime, RuntimeError, SandboxId,
-    SandboxSpec, Step, Stock, Wake,
+    NetworkSpec, NodeNetwork, Observed, Process, Progress, Resources, Runtime, RuntimeError,
+    SandboxId, SandboxSpec, Step, Stock, Wake,
 };
 pub use images::Images;
 pub use program::{Fault, Program};
@@ -177,6 +179,11 @@ impl SimRuntime {
             act(&mut world, now)
         })
     }
+}
+
+fn no_process(step: Step) -> RuntimeError {
+    let message = "a simulated container has no process to connect to".to_owned();
+    RuntimeError::Refused { step, message }
 }
 
 impl Runtime for SimRuntime {
@@ -334,6 +341,19 @@ impl Runtime for SimRuntime {
 
     fn exec<'a>(&'a self, id: &'a ContainerId, _exec: &'a ExecSpec) -> Answer<'a, ExecOutcome> {
         self.call(Step::Exec, |world, _| world.exec(id))
+    }
+
+    fn open<'a>(
+        &'a self,
+        _: &'a ContainerId,
+        _: Option<&'a [String]>,
+        _: Stdio,
+    ) -> Answer<'a, Process> {
+        Box::pin(async { Err(no_process(Step::Exec)) })
+    }
+
+    fn dial_loopback<'a>(&'a self, _: &'a SandboxId, _: u16) -> Answer<'a, TcpStream> {
+        Box::pin(async { Err(no_process(Step::Dial)) })
     }
 
     fn events(&self) -> Answers<Wake> {

@@ -228,13 +228,15 @@ pub enum Stdin {
 }
 
 /// With whom a container shares something that the kernel can keep apart.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Shared {
     /// It has its own.
     #[default]
     Nothing,
     /// With the other containers of its pod.
     Pod,
+    /// With one other container of its pod.
+    Container(ContainerId),
     /// With the machine.
     Host,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use http::{Method, Request, Response, StatusCode, header};
+use http::{Request, Response, StatusCode, header};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Incoming;
@@ -33,55 +33,53 @@ impl Tunnel {
         request: Request<Incoming>,
         word: &Word,
     ) -> Answer {
-        if (request.method(), request.uri().path()) == (&Method::POST, "/images") {
-            return self.load_images(request.into_body()).await;
-        }
-        if request.method() == Method::CONNECT {
-            return match self.connect(request).await {
-                Ok(()) => Answer::default(),
-                Err(status) => refusal(&status),
-            };
-        }
-        let path = request.uri().path();
-        let parts: Vec<&str> = path.trim_start_matches('/').split('/').collect();
-        if request.method() != Method::GET {
-            let message = format!("{} is not understood here", request.method());
-            return refusal(&Status::failure(Reason::MethodNotAllowed, message));
-        }
-        match parts.as_slice() {
-            ["heartbeats"] => {
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let path: Vec<&str> = uri.path().split('/').skip(1).collect();
+        let ok = || {
+            Ok(whole(
+                StatusCode::OK,
+                "text/plain",
+                Bytes::from_static(b"ok"),
+            ))
+        };
+        let answered = match (method.as_str(), path.as_slice()) {
+            ("GET", ["heartbeats"]) => {
                 word.accept();
-                self.heartbeats()
+                Ok(self.heartbeats())
             }
-            ["refused", why] => {
+            ("GET", ["refused", why]) => {
                 // A reason of a newer server than this is one to dial on.
                 Refusal::parse(why)
                     .into_iter()
                     .for_each(|why| word.refuse(why));
-                whole(StatusCode::OK, "text/plain", Bytes::from_static(b"ok"))
+                ok()
             }
-            ["welcome"] => {
+            ("GET", ["welcome"]) => {
                 self.take_welcome();
-                whole(StatusCode::OK, "text/plain", Bytes::from_static(b"ok"))
+                ok()
             }
-            ["news"] => {
+            ("GET", ["news"]) => {
                 self.news.notify_one();
-                whole(StatusCode::OK, "text/plain", Bytes::from_static(b"ok"))
+                ok()
             }
-            ["healthz"] => whole(StatusCode::OK, "text/plain", Bytes::from_static(b"ok")),
-            ["pods", _, name, uid, "log"] => {
-                let query = request.uri().query().unwrap_or("");
-                let asked = logs::Asked::parse(name, uid, query);
-                match asked.and_then(|asked| self.open_log(&asked)) {
-                    Ok(answer) => answer,
-                    Err(status) => refusal(&status),
-                }
+            ("GET", ["healthz"]) => ok(),
+            ("GET", ["pods", _, name, uid, "log"]) => {
+                let asked = logs::Asked::parse(name, uid, uri.query().unwrap_or(""));
+                asked.and_then(|asked| self.open_log(&asked))
             }
-            _ => refusal(&Status::failure(
+            ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
+            ("POST", ["images"]) => Ok(self.load_images(request.into_body()).await),
+            ("CONNECT", _) => self.connect(request).await.map(|()| Answer::default()),
+            ("GET", _) => Err(Status::failure(
                 Reason::NotFound,
-                format!("nothing is at {path}"),
+                format!("nothing is at {}", uri.path()),
             )),
-        }
+            _ => Err(Status::failure(
+                Reason::MethodNotAllowed,
+                format!("{method} is not understood here"),
+            )),
+        };
+        answered.unwrap_or_else(|status| refusal(&status))
     }
 
     fn take_welcome(&self) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use skiff_api::k8s_openapi::api::core::v1::{Container, LifecycleHandler};
 
 use super::names::Existing;
-use super::{Stopped, Work, on_disk};
+use super::{Stopped, Work, ephemeral, on_disk};
 use crate::blueprint::{self, Found};
 use crate::chain::Chain;
 use crate::env;
@@ -36,6 +36,7 @@ impl Work {
     pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), Stopped> {
         let pod = self.wanted()?;
         let unmet = pod.unmet.iter().map(ToString::to_string);
+        let unmet = unmet.filter(|why| !why.starts_with(ephemeral::FIELD));
         let unmet: Vec<String> = unmet
             .chain(self.tools.allowance.refusal(&pod.spec()))
             .collect();
@@ -169,8 +170,9 @@ impl Work {
         attempt: u32,
         found: Found<'_>,
     ) -> Result<(ContainerId, Option<Hooked>), Stopped> {
-        let spec = blueprint::container(pod, wire, attempt, found)
+        let mut spec = blueprint::container(pod, wire, attempt, found)
             .map_err(|error| Stopped::Failed(FailureKind::Config, error.to_string()))?;
+        self.complete_ephemeral(pod, wire, &mut spec)?;
         let name = wire.name.as_str();
         let events = &self.tools.events;
         let permit = self.tools.starts.acquire().await;

@@ -55,7 +55,9 @@ pub(super) fn by(pod: &Value, kind: Kind, name: &str) -> bool {
         each(container, "envFrom").any(|from| is(from.get(words.env_from), "name"))
             || each(container, "env").any(in_env)
     };
-    let mut containers = each(spec, "initContainers").chain(each(spec, "containers"));
+    let mut containers = each(spec, "initContainers")
+        .chain(each(spec, "containers"))
+        .chain(each(spec, "ephemeralContainers"));
     let mut pulls = each(spec, "imagePullSecrets");
     each(spec, "volumes").any(in_volume)
         || containers.any(in_container)

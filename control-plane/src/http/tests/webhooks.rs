@@ -432,3 +432,46 @@ async fn pods_of_a_set_are_reviewed_and_hold_up_no_other_set() {
     hooked.server.delete(&denier, Value::Null).await.is(200);
     hooked.until(Kind::Pod, "deny-").await;
 }
+
+#[tokio::test]
+async fn connections_to_pods_are_reviewed() {
+    let hooked = Hooked::new().await;
+    hooked
+        .install(
+            "validating",
+            "deny",
+            json!({"rules": rules("CONNECT", "pods/*")}),
+        )
+        .await
+        .is(201);
+    hooked.server.post(PODS, pod("a")).await.is(201);
+    let cases = [
+        (
+            "exec?command=ls&stdout=1",
+            "PodExecOptions",
+            "command",
+            json!(["ls"]),
+        ),
+        ("attach?stdin=1", "PodAttachOptions", "stdin", json!(true)),
+        (
+            "portforward?ports=1,2",
+            "PodPortForwardOptions",
+            "ports",
+            json!([1, 2]),
+        ),
+        ("proxy/x/y/", "PodProxyOptions", "path", json!("/x/y/")),
+    ];
+    for (path, kind, field, value) in cases {
+        hooked
+            .server
+            .get(&format!("{PODS}/a/{path}"))
+            .await
+            .fails(403, "denied");
+        let asked = hooked.asked().remove(0);
+        assert_eq!(
+            [&asked["operation"], &asked["kind"]["kind"]],
+            ["CONNECT", kind]
+        );
+        assert_eq!(asked["object"][field], value);
+    }
+}

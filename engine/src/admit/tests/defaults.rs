@@ -175,11 +175,11 @@ fn the_server_writes_the_metadata_that_is_its_own() {
 
 #[test]
 fn what_a_pod_asks_for_in_vain_is_said() {
-    let spec = json!({"topologySpreadConstraints": [{}], "ephemeralContainers": [{}]});
+    let spec = json!({"topologySpreadConstraints": [{}], "resourceClaims": [{}]});
     let expected = |place: &str| {
         [
             format!(
-                "{place}.ephemeralContainers: no containers can be added to a running pod, the pod will not start"
+                "{place}.resourceClaims: devices are not handed out by claims, the pod will not start"
             ),
             format!(
                 "{place}.topologySpreadConstraints: kept, but pods are spread over nodes by Skiff's own rule only"

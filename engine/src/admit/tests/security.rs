@@ -115,3 +115,50 @@ fn a_stricter_level_names_the_pods_that_it_would_refuse() {
         assert_eq!(remarks(&state, Some(before), &now).warnings, expected);
     }
 }
+
+#[test]
+fn ephemeral_containers_are_only_added_and_only_within_the_rules() {
+    const LIST: &str = "/spec/ephemeralContainers";
+    let state = labelled("enforce", "baseline");
+    let with = |old: &Object, list| {
+        ephemeral_containers(old, set(old.to_value(), LIST, list), &request(&state))
+    };
+    let (plain, first) = (stored(Kind::Pod, pod()), json!({"name": "e", "image": "x"}));
+    let old = with(&plain, json!([first]))
+        .unwrap()
+        .with_revision(Revision(7));
+    let second = |path, value| json!([first, set(json!({"name": "f", "image": "x"}), path, value)]);
+    with(&old, second("/tty", json!(true))).unwrap();
+    let cases = [
+        (json!([]), "may not be removed"),
+        (json!([{"name": "e", "image": "y"}]), "may not be changed"),
+        (second("/name", json!("e")), "Duplicate"),
+        (second("/targetContainerName", json!("e")), "Not found"),
+        (
+            second("/ports", json!([{"containerPort": 1}])),
+            "cannot be set",
+        ),
+        (
+            second("/securityContext", json!({"privileged": true})),
+            "violates PodSecurity",
+        ),
+    ];
+    for (list, words) in cases {
+        let message = with(&old, list).unwrap_err().message;
+        assert!(message.contains(words), "{words}: {message}");
+    }
+    assert_eq!(updated(&plain, old.to_value()).unwrap_err().code, 422);
+    assert_eq!(
+        created(Kind::Pod, set(pod(), LIST, json!([first])))
+            .unwrap_err()
+            .code,
+        422
+    );
+    let sly = set(old.to_value(), "/spec/hostPID", json!(true));
+    assert_eq!(
+        ephemeral_containers(&old, sly, &request(&state))
+            .unwrap()
+            .to_value()["spec"],
+        old.to_value()["spec"]
+    );
+}

@@ -6,7 +6,7 @@ use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
 use super::volume::no_backsteps;
-use super::{probe, resize, resources, security};
+use super::{ephemeral, probe, resize, resources, security};
 
 pub(super) const PULL_POLICIES: [&str; 3] = ["Always", "IfNotPresent", "Never"];
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
@@ -51,10 +51,11 @@ pub(super) fn validate(pod: &Pod<'_, '_>, errors: &mut Errors) {
             _ => errors.not_supported(&policy, &["Always"]),
         }
     }
-    let ephemeral = spec.field("ephemeralContainers");
-    if ephemeral.len() > 0 {
-        let detail = "cannot be set on create; use the ephemeralcontainers subresource";
-        errors.forbidden(&ephemeral, detail);
+    let targets = seen.clone();
+    for container in spec.field("ephemeralContainers").each() {
+        one(&container, pod, errors);
+        named_once(&container, &mut seen, errors);
+        ephemeral::validate(&container, &targets, errors);
     }
 }
 

@@ -40,7 +40,7 @@ pub(in crate::kinds) fn template(spec: &mut Fields) {
     fill(spec, "terminationGracePeriodSeconds", 30);
     fill(spec, "securityContext", json!({}));
     mirror_service_account(spec);
-    for list in ["initContainers", "containers"] {
+    for list in ["initContainers", "containers", "ephemeralContainers"] {
         each(spec, list).for_each(container);
     }
     each(spec, "volumes").for_each(volume);

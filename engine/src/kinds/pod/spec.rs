@@ -12,6 +12,11 @@ const RESTART_POLICIES: [&str; 3] = ["Always", "OnFailure", "Never"];
 pub(in crate::kinds) fn template(template: &At<'_, '_>, errors: &mut Errors) {
     metadata::validate_template(&template.field("metadata"), errors);
     validate(&template.field("spec"), errors);
+    super::ephemeral::forbid(
+        template,
+        "ephemeral containers not allowed in pod template",
+        errors,
+    );
 }
 
 pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {

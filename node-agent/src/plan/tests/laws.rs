@@ -72,7 +72,7 @@ impl Model {
                 finished_at: self.now,
                 error: "".into(),
             },
-            Role::Sidecar | Role::Main => ContainerState::Running {
+            Role::Sidecar | Role::Main | Role::Ephemeral => ContainerState::Running {
                 started_at: self.now,
             },
         };
@@ -243,7 +243,7 @@ proptest! {
                 Role::Main | Role::Sidecar if over => prop_assert!(!runs),
                 Role::Main => prop_assert!(runs || done),
                 Role::Sidecar => prop_assert!(runs),
-                Role::Init => prop_assert!(!runs || !over),
+                Role::Init | Role::Ephemeral => prop_assert!(!runs || !over),
             }
             let kept = model.sight.containers.get(&part.name).map_or(0, Vec::len);
             prop_assert!(over || kept <= ATTEMPTS_KEPT);

@@ -86,9 +86,9 @@ pub(super) fn container(
         mounts: some(mounts),
         log_config: Some(json_file_log()),
         restart_policy: Some(never_restart()),
-        pid_mode: shared(spec.processes, spec),
+        pid_mode: shared(&spec.processes, spec),
         // With it comes the sandbox's `/dev/shm`.
-        ipc_mode: shared(Shared::Pod, spec),
+        ipc_mode: shared(&Shared::Pod, spec),
         runtime: spec.runtime.clone(),
         userns_mode: users(spec.host_users),
         ..limits(&spec.resources)
@@ -201,10 +201,11 @@ fn secure(host: &mut HostConfig, security: &Security) {
 }
 
 /// In which namespace of the kernel a container is; its own if nothing is said.
-fn shared(with: Shared, spec: &ContainerSpec) -> Option<String> {
+fn shared(with: &Shared, spec: &ContainerSpec) -> Option<String> {
     match with {
         Shared::Nothing => None,
         Shared::Pod => Some(format!("container:{}", spec.sandbox)),
+        Shared::Container(id) => Some(format!("container:{id}")),
         Shared::Host => Some("host".to_owned()),
     }
 }

@@ -1,7 +1,7 @@
 //! Commands in containers. The Engine has no call that ends one: a command that nobody waits for any
 //! more is ended through the kernel, with all that it has started.
 
-mod family;
+pub(super) mod family;
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::runtime::{ContainerId, EXEC_OUTPUT_MAX, ExecOutcome, ExecSpec, Runtim
 /// Setting up a command or asking how it ended; the command's own time is the caller's.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The Engine closes a command's output a moment before it knows the exit code.
-const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
+pub(super) const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
 
 /// How often it is looked for a command that is to be ended: a busy Engine may start it only now.
 const LOOKS: usize = 30;

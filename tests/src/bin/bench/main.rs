@@ -20,6 +20,7 @@ mod rollout;
 mod servers;
 mod services;
 mod slowdisk;
+mod streams;
 mod town;
 mod viewpoint;
 
@@ -39,7 +40,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 12] = [
+const BENCHES: [Bench; 13] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -53,6 +54,7 @@ const BENCHES: [Bench; 12] = [
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),
+    bench("streams", |options| streams::rows(options.megabytes)),
     bench("gateway", |options| gateway::rows(options.rounds)),
     bench("failover", |options| failover::rows(options.kills)),
     bench("slowdisk", |options| slowdisk::rows(options.minutes)),
@@ -74,7 +76,7 @@ fn main() -> ExitCode {
             let names = names.join("|");
             eprintln!(
                 "bench: {why}\nusage: cargo xtask bench [{names}]… [--json FILE] [--kills N] \
-                 [--minutes N] [--outages N] [--rounds N]"
+                 [--megabytes N] [--minutes N] [--outages N] [--rounds N]"
             );
             return ExitCode::from(2);
         }

@@ -11,6 +11,8 @@ const KILLS: u32 = 30;
 const OUTAGES: u32 = 20;
 /// Rounds of `gateway` for each proxy and number of connections.
 const ROUNDS: u32 = 5;
+/// Megabytes that `streams` copies.
+const MEGABYTES: u32 = 1000;
 
 /// The command line, read.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub(crate) struct Options {
     pub(crate) outages: u32,
     /// How often `gateway` measures each proxy.
     pub(crate) rounds: u32,
+    /// How much `streams` copies.
+    pub(crate) megabytes: u32,
 }
 
 impl Options {
@@ -45,6 +49,7 @@ impl Options {
             kills: KILLS,
             outages: OUTAGES,
             rounds: ROUNDS,
+            megabytes: MEGABYTES,
         };
         let mut args = args.into_iter();
         while let Some(arg) = args.next() {
@@ -53,6 +58,7 @@ impl Options {
                 "--minutes" => options.minutes = at_least_one(&arg, args.next())?,
                 "--kills" => options.kills = at_least_one(&arg, args.next())?,
                 "--outages" => options.outages = at_least_one(&arg, args.next())?,
+                "--megabytes" => options.megabytes = at_least_one(&arg, args.next())?,
                 "--rounds" => options.rounds = at_least_one(&arg, args.next())?,
                 name if known.contains(&name) => options.names.push(arg),
                 other => return Err(format!("no bench is called `{other}`")),

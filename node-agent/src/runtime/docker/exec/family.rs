@@ -39,6 +39,17 @@ pub(super) fn end(root: u32, container: &str) -> usize {
     family.len()
 }
 
+/// Sends SIGHUP to the session that a command leads, as the end of its terminal would.
+pub(in crate::runtime::docker) fn hang_up(root: u32, container: &str) {
+    for pid in all() {
+        if belongs(pid, root, &BTreeMap::new())
+            && let Some(process) = open(pid, container)
+        {
+            signal(&process, Signal::HUP);
+        }
+    }
+}
+
 /// The Engine begins a session with each command: who is in it belongs to the command, and so does
 /// the child of somebody who does.
 fn belongs(pid: u32, root: u32, family: &BTreeMap<u32, OwnedFd>) -> bool {

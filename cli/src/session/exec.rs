@@ -1,0 +1,105 @@
+//! `skiff exec` and `skiff attach`: our standard streams, or our terminal, joined to a process in a container.
+
+use std::io::{self, IsTerminal as _};
+
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use serde_json::Value;
+use skiff_streams::websocket::Side;
+use skiff_streams::{Input, Sink, Size};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::{Container, carry, failed, pick};
+use crate::args::{AttachArgs, StdioArgs};
+use crate::connect::Cluster;
+use crate::error::CliError;
+use crate::{json, print};
+
+/// Runs a command, or attaches if the command is empty.
+pub(crate) async fn run(
+    cluster: &Cluster,
+    args: &AttachArgs,
+    command: &[String],
+) -> Result<(), CliError> {
+    let pod = pick::pod(cluster, &args.pod, &pick::named(cluster, &args.pod).await?).await?;
+    let container = pick::container(
+        cluster,
+        &pod,
+        args.stdio.container.as_deref(),
+        args.stdio.quiet,
+    )?;
+    join(&container, &pod, &args.stdio, command).await
+}
+
+/// Connects our streams until the process ends.
+pub(super) async fn join(
+    container: &Container<'_>,
+    pod: &Value,
+    stdio: &StdioArgs,
+    command: &[String],
+) -> Result<(), CliError> {
+    let has = |field| {
+        !command.is_empty() || json::flag(pick::entry(pod, "/spec", &container.name), field)
+    };
+    let stdin = stdio.stdin && has("/stdin");
+    let tty = stdio.tty && stdin && has("/tty") && io::stdin().is_terminal();
+    let server = container.open(command, stdin, tty).await?;
+    let notes = [
+        (stdin != stdio.stdin, "The container takes no input."),
+        (
+            tty != stdio.tty,
+            "Unable to use a TTY: the input or the container has no terminal.",
+        ),
+        (
+            stdin && command.is_empty(),
+            "If you don't see a command prompt, try pressing enter.",
+        ),
+    ];
+    for (_, note) in notes.iter().filter(|(applies, _)| *applies && !stdio.quiet) {
+        print::note(note);
+    }
+    let to = server.to.clone();
+    tokio::select! {
+        biased;
+        Err(why) = lend_terminal(&to), if tty => Err(failed("the terminal's session ended", why)),
+        ended = carry(server, stdin.then(|| Box::new(io::stdin()) as _), None) => ended,
+    }
+}
+
+/// Keeps the terminal raw and reports its size. Fails on a signal to end, so that the terminal is restored.
+async fn lend_terminal(server: &Sink) -> io::Result<()> {
+    let mut resized = signal(SignalKind::window_change())?;
+    let (mut terminated, mut interrupted) = (
+        signal(SignalKind::terminate())?,
+        signal(SignalKind::interrupt())?,
+    );
+    let saved = Saved(tcgetattr(io::stdin())?);
+    let mut raw = saved.0.clone();
+    raw.make_raw();
+    tcsetattr(io::stdin(), OptionalActions::Now, &raw)?;
+    let sizes = async {
+        loop {
+            let size = tcgetwinsize(io::stdin())?;
+            let size = Input::Resize(Size {
+                width: size.ws_col,
+                height: size.ws_row,
+            });
+            server.send(Side::Client.on_channel(size.encode())).await?;
+            resized.recv().await;
+        }
+    };
+    tokio::select! {
+        broken = sizes => broken,
+        _ = terminated.recv() => Err(io::ErrorKind::Interrupted.into()),
+        _ = interrupted.recv() => Err(io::ErrorKind::Interrupted.into()),
+    }
+}
+
+/// The settings of the terminal, restored on drop.
+struct Saved(Termios);
+
+impl Drop for Saved {
+    fn drop(&mut self) {
+        // A terminal that is gone needs no settings.
+        tcsetattr(io::stdin(), OptionalActions::Now, &self.0).unwrap_or_default();
+    }
+}

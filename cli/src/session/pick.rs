@@ -1,0 +1,129 @@
+//! Which pod and which container a command line means.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, LabelSelector};
+use skiff_client::ListOptions;
+use tokio::time::{Instant, sleep};
+
+use super::{Container, failed};
+use crate::args::PodArgs;
+use crate::connect::Cluster;
+use crate::error::CliError;
+use crate::{logs, resource};
+use skiff_api::json::{self as field, at, text};
+
+/// The pause between two looks at pods that are waited for.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(200);
+
+/// The object that the arguments name.
+pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Value), CliError> {
+    let (kind, name) = args.pod.split_once('/').unwrap_or(("pod", &args.pod));
+    let kind = resource::kind(kind)?;
+    Ok((
+        kind,
+        cluster
+            .client
+            .get(&Key::new(kind, &cluster.namespace, name))
+            .await?,
+    ))
+}
+
+/// The named pod, or the running pod of a workload or service that has been ready for longest.
+pub(super) async fn pod(
+    cluster: &Cluster,
+    args: &PodArgs,
+    (kind, object): &(Kind, Value),
+) -> Result<Value, CliError> {
+    let selector = match (*kind, at(object, "/spec/selector")) {
+        (Kind::Pod, _) => return Ok(object.clone()),
+        (Kind::Service, labels) => json!({"matchLabels": labels}),
+        (_, selector) => selector.clone(),
+    };
+    let selector = LabelSelector::from_json(&selector)
+        .ok()
+        .filter(|selector| !selector.is_empty());
+    let selector =
+        selector.ok_or_else(|| CliError::Usage(format!("{} selects no pods", args.pod)))?;
+    let (options, began) = (ListOptions::labels(selector.to_string()), Instant::now());
+    loop {
+        let pods = cluster
+            .client
+            .list(Kind::Pod, Some(&cluster.namespace), &options)
+            .await?;
+        if let Some(pod) = best(&pods.items) {
+            return Ok(pod.clone());
+        }
+        if began.elapsed() >= args.pod_running_timeout {
+            return Err(failed(
+                format!("cannot connect to {}", args.pod),
+                "it has no running pod",
+            ));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
+}
+
+fn best(pods: &[Value]) -> Option<&Value> {
+    let running = pods
+        .iter()
+        .filter(|pod| text(pod, "/status/phase") == "Running");
+    running.min_by_key(|pod| {
+        let ready = field::condition(pod, "Ready").filter(|ready| text(ready, "/status") == "True");
+        let is_leaving = !at(pod, "/metadata/deletionTimestamp").is_null();
+        (
+            is_leaving,
+            ready.is_none(),
+            ready.map(|ready| text(ready, "/lastTransitionTime")),
+        )
+    })
+}
+
+/// The named container of a pod, or its default one.
+pub(super) fn container<'a>(
+    cluster: &'a Cluster,
+    pod: &Value,
+    name: Option<&str>,
+    is_quiet: bool,
+) -> Result<Container<'a>, CliError> {
+    let name = name.or_else(|| logs::default_container(pod).filter(|_| is_quiet));
+    let name = logs::containers(pod, name, false)?.concat();
+    Ok(Container {
+        client: &cluster.client,
+        pod: field::key(Kind::Pod, pod),
+        name,
+    })
+}
+
+/// The item with that name in any list of containers below `part`, which is `/spec` or `/status`.
+pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
+    let lists =
+        field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));
+    let mut all = lists.flat_map(|(_, list)| field::items(list, ""));
+    all.find(|one| text(one, "/name") == name)
+        .unwrap_or(&Value::Null)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pod_that_has_been_ready_for_longest_is_taken() {
+        let worst_first = [
+            ("Pending", "True", "1"),
+            ("Running", "False", "1"),
+            ("Running", "True", "3"),
+            ("Running", "True", "2"),
+        ];
+        let pods = worst_first.map(|(phase, ready, since)| {
+            let ready = json!({"type": "Ready", "status": ready, "lastTransitionTime": since});
+            json!({"status": {"phase": phase, "conditions": [ready]}})
+        });
+        assert_eq!(best(&pods[..1]), None);
+        for last in 1..pods.len() {
+            assert_eq!(best(&pods[..=last]), Some(&pods[last]));
+        }
+    }
+}

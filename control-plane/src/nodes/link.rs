@@ -1,0 +1,150 @@
+//! Requests on one reverse connection, with both bodies open at once.
+//! Uses `h2` without hyper: hyper cannot reset a request whose body waits for the agent to read.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_util::Stream;
+use h2::client::{Builder, Connection, SendRequest};
+use h2::{RecvStream, SendStream};
+use http::{Method, Request, Response};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Sessions, logs and proxied requests of clients on one connection. An agent takes twice as many requests,
+/// so webhooks and the server's own requests always find room.
+pub(super) const CLIENTS_MAX: usize = 512;
+/// Unread bytes of one answer.
+const STREAM_WINDOW: u32 = 256 << 10;
+/// More than the windows of all requests together: stalled answers never hold up heartbeats.
+const CONNECTION_WINDOW: u32 = 1 << 30;
+/// Memory that unread small frames may take beside their bytes. An agent that sends more is cut off.
+const SMALL_FRAMES_MAX: usize = 64 << 20;
+/// The longest record of a session fits into one frame.
+const FRAME_MAX: u32 = 64 << 10;
+/// The longest head of an answer.
+const HEAD_MAX: u32 = 16 << 10;
+
+/// The way to one agent. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    sender: SendRequest<Bytes>,
+    pub(super) clients: Arc<Semaphore>,
+}
+
+/// The body of a request. The request is reset when both its bodies are dropped.
+pub(crate) struct Outgoing(SendStream<Bytes>);
+
+/// The body of an answer.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    body: RecvStream,
+    _place: Option<OwnedSemaphorePermit>,
+}
+
+impl Link {
+    /// Begins HTTP/2. The caller polls the connection.
+    pub(super) async fn open<S>(stream: S) -> io::Result<(Self, Connection<S>)>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let handshake = Builder::new()
+            .enable_push(false)
+            .max_header_list_size(HEAD_MAX)
+            .data_frame_budget(SMALL_FRAMES_MAX)
+            .max_frame_size(FRAME_MAX)
+            .initial_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(CONNECTION_WINDOW)
+            .handshake(stream);
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
+        Ok((Self { sender, clients }, connection))
+    }
+
+    /// Sends the head of a request. The `target` is a path, or for CONNECT an authority. The answer holds the `place`.
+    pub(super) fn begin(
+        &self,
+        method: Method,
+        target: &str,
+        place: Option<OwnedSemaphorePermit>,
+    ) -> io::Result<(
+        Outgoing,
+        impl Future<Output = io::Result<Response<Incoming>>> + use<>,
+    )> {
+        let origin = if method == Method::CONNECT {
+            ""
+        } else {
+            "http://agent"
+        };
+        let is_whole = method == Method::GET;
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("{origin}{target}"));
+        let request = request.body(()).map_err(io::Error::other)?;
+        let (answer, body) = self
+            .sender
+            .clone()
+            .send_request(request, is_whole)
+            .map_err(io::Error::other)?;
+        let answer = async {
+            let answer = answer.await.map_err(io::Error::other)?;
+            Ok(answer.map(|body| Incoming {
+                body,
+                _place: place,
+            }))
+        };
+        Ok((Outgoing(body), answer))
+    }
+
+    /// Sends a GET of the server's own.
+    pub(super) async fn get(&self, path: &str) -> io::Result<Response<Incoming>> {
+        self.begin(Method::GET, path, None)?.1.await
+    }
+}
+
+impl Stream for Incoming {
+    type Item = io::Result<Bytes>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let data = ready!(self.body.poll_data(context));
+        if let Some(Ok(data)) = &data {
+            // A stream that is closed needs no window any more.
+            drop(self.body.flow_control().release_capacity(data.len()));
+        }
+        Poll::Ready(data.map(|data| data.map_err(io::Error::other)))
+    }
+}
+
+impl AsyncWrite for Outgoing {
+    /// Takes a whole frame as soon as the window has any room, so that records are not cut into small frames.
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let data = data.get(..FRAME_MAX as usize).unwrap_or(data);
+        self.0.reserve_capacity(1);
+        while self.0.capacity() == 0 {
+            ready!(self.0.poll_capacity(context))
+                .ok_or(io::ErrorKind::BrokenPipe)?
+                .map_err(io::Error::other)?;
+        }
+        let sent = self.0.send_data(Bytes::copy_from_slice(data), false);
+        Poll::Ready(sent.map(|()| data.len()).map_err(io::Error::other))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(
+            self.0
+                .send_data(Bytes::new(), true)
+                .map_err(io::Error::other),
+        )
+    }
+}

@@ -1,0 +1,117 @@
+//! Sessions over WebSocket: the first byte of each message names its channel.
+
+use std::io;
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use skiff_streams::websocket::Side::Server;
+use skiff_streams::{Connection, Input, Output, PIECE_MAX, Stdio, channel, read_some};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::mpsc;
+
+use super::{PodLink, QUEUE, Session, beside, deliver, spdy};
+
+/// Ports of one request. Each has two channels, and the last channel is [`channel::CLOSE`].
+pub(crate) const PORTS_MAX: usize = 127;
+
+/// Serves exec or attach.
+pub(crate) async fn process(
+    mut client: Connection,
+    session: Session,
+    stdio: Stdio,
+) -> io::Result<()> {
+    let wanted = [
+        (channel::STDOUT, stdio.stdout),
+        (channel::STDERR, stdio.stderr),
+    ];
+    // Clients take an empty message on their first channel as the sign that the session is open.
+    let first = wanted.iter().find(|(_, is_wanted)| *is_wanted);
+    let first = first.map_or(channel::STATUS, |(channel, _)| *channel);
+    client
+        .to
+        .send(Server.on_channel((first, Bytes::new())))
+        .await?;
+    let mut reader = Server.reader(&mut client.from, &client.to);
+    let (input, inputs) = mpsc::channel(QUEUE);
+    let reading = async move {
+        while let Some(message) = reader.on_channel().await? {
+            deliver(Some(&input), Input::decode(message)).await;
+        }
+        Ok(())
+    };
+    let frame = |(channel, data)| {
+        wanted
+            .contains(&(channel, true))
+            .then(|| Server.on_channel((channel, data)))
+    };
+    let end = beside(reading, session.run(inputs, &client.to, frame)).await;
+    let status = end.map(|end| Server.on_channel(Output::End(end).encode()));
+    client
+        .close([status.unwrap_or_default(), Server.close()].concat())
+        .await
+}
+
+/// Serves one connection to each port. A port has an even channel for data, and the next one for an error.
+pub(crate) async fn ports(mut client: Connection, pod: PodLink, ports: Vec<u16>) -> io::Result<()> {
+    let (to, pod) = (&client.to, &pod);
+    let (mut senders, mut sessions) = (Vec::new(), Vec::new());
+    for (data, port) in (0..channel::CLOSE).step_by(2).zip(ports) {
+        for channel in [data, data + 1] {
+            to.send(Server.on_channel((channel, port.to_le_bytes().to_vec().into())))
+                .await?;
+        }
+        let (input, inputs) = mpsc::channel(QUEUE);
+        senders.extend([Some(input), None]);
+        sessions.push(async move {
+            match pod
+                .forward(port, inputs, to, |piece| Server.on_channel((data, piece)))
+                .await
+            {
+                Some(why) => to.send(Server.on_channel((data + 1, why.into()))).await,
+                None => Ok(()),
+            }
+        });
+    }
+    let mut reader = Server.reader(&mut client.from, to);
+    let reading = async move {
+        while let Some((channel, data)) = reader.on_channel().await? {
+            let (channel, input) = match (channel, &*data) {
+                (channel::CLOSE, &[closed]) => (closed, Input::Eof),
+                _ => (channel, Input::Data(data)),
+            };
+            deliver(
+                senders.get(usize::from(channel)).and_then(Option::as_ref),
+                Some(input),
+            )
+            .await;
+        }
+        Ok(())
+    };
+    beside(reading, try_join_all(sessions)).await?;
+    client.close(Server.close()).await
+}
+
+/// Serves port-forward by SPDY, whose bytes travel in binary messages.
+pub(crate) async fn tunnelled(mut client: Connection, pod: PodLink) -> io::Result<()> {
+    let (inner, outer) = tokio::io::duplex(2 * PIECE_MAX);
+    let (mut from_inner, mut to_inner) = tokio::io::split(outer);
+    let mut reader = Server.reader(&mut client.from, &client.to);
+    let up = async {
+        while let Ok(Some(data)) = reader.data().await {
+            to_inner.write_all(&data).await?;
+        }
+        to_inner.shutdown().await
+    };
+    let down = async {
+        while let Some(data) = read_some(&mut from_inner).await? {
+            client.to.send(Server.binary(&data)).await?;
+        }
+        io::Result::Ok(())
+    };
+    beside(
+        up,
+        beside(spdy::ports(skiff_streams::spdy::open(inner), pod), down),
+    )
+    .await?;
+    client.close(Server.close()).await
+}

@@ -1,0 +1,80 @@
+//! The subresources that change the spec of a running pod: `resize` and `ephemeralcontainers`. Both take and
+//! return the whole pod.
+
+use serde_json::Value;
+use skiff_api::{Kind, Object, Resource, Status, Subresource, json};
+
+use super::field::{At, Errors};
+use super::identity::check_same;
+use super::{
+    OBJECT_MAX, Request, entry, finish_with, finish_within, keep, map, metadata, security,
+};
+use crate::kinds::{rules, validate_additions, validate_resize};
+use crate::ownership::Writer;
+
+/// Admits new resources for the containers of a pod. Only the spec of the value counts; metadata and
+/// status stay as they are.
+///
+/// # Errors
+/// 400 if the value is another object's, 409 if it names another uid or an older resourceVersion, 422
+/// for wrong amounts and for every other change of the spec.
+pub fn resize(old: &Object, value: Value, request: &Request<'_>) -> Result<Object, Status> {
+    let (new, owners) = change(old, value, request, Subresource::Resize, validate_resize)?;
+    finish_with(Kind::Pod, new, owners)
+}
+
+/// Admits more ephemeral containers. Only their list in the value counts.
+///
+/// # Errors
+/// 400 and 409 as for [`resize`], 422 for a wrong, changed or missing container, 403 if Pod Security refuses.
+pub fn ephemeral_containers(
+    old: &Object,
+    mut value: Value,
+    request: &Request<'_>,
+) -> Result<Object, Status> {
+    let mut spec = Value::Object(std::mem::take(entry(&mut old.to_value(), "spec")));
+    keep(json::at(&value, "/spec"), &mut spec, "ephemeralContainers");
+    map(&mut value).insert("spec".into(), spec);
+    let (new, owners) = change(
+        old,
+        value,
+        request,
+        Subresource::EphemeralContainers,
+        validate_additions,
+    )?;
+    let object = finish_within(OBJECT_MAX, Kind::Pod, Some(old), new, owners)?;
+    security::admit_pod(request.state, Some(old), &object)?;
+    Ok(object)
+}
+
+/// The pod with the spec of the value, and its `managedFields`.
+fn change(
+    old: &Object,
+    mut value: Value,
+    request: &Request<'_>,
+    part: Subresource,
+    validate: fn(&At<'_, '_>, &At<'_, '_>, &mut Errors),
+) -> Result<(Value, Option<String>), Status> {
+    let of = Resource::from(Kind::Pod);
+    check_same(&of, old, &value)?;
+    let rules = rules(Kind::Pod);
+    (rules.default)(&mut value);
+    let before = old.to_value();
+    let mut new = before.clone();
+    *entry(&mut new, "spec") = std::mem::take(entry(&mut value, "spec"));
+    // Who owns what was decided when it was applied.
+    if request.writer == Writer::Applier
+        && let Some(owners) = entry(&mut value, "metadata").remove("managedFields")
+    {
+        entry(&mut new, "metadata").insert("managedFields".into(), owners);
+    }
+    let owners = request.record(&of, Some(part), Some(&before), &mut new);
+    let mut errors = Errors::default();
+    let at = At::root(&new);
+    metadata::validate(Kind::Pod, &at, &mut errors);
+    (rules.validate)(&at, &mut errors);
+    validate(&At::root(&before), &at, &mut errors);
+    errors.into_result(Kind::Pod, &old.key().name)?;
+    metadata::count_generation(&of, old, &before, &mut new);
+    Ok((new, owners))
+}

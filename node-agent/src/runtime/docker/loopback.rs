@@ -1,0 +1,65 @@
+//! TCP connections to the loopback of a sandbox. A socket stays in the network namespace in which it was made.
+
+use std::fs::{self, File};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::fd::AsFd as _;
+
+use bollard::Docker;
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::oneshot;
+
+use super::PING_TIMEOUT;
+use super::error::{Subject, within};
+use crate::runtime::{RuntimeError, SandboxId, Step};
+
+/// Connects to a port of `127.0.0.1`, or else of `::1`.
+pub(super) async fn dial(
+    docker: &Docker,
+    id: &SandboxId,
+    port: u16,
+) -> Result<TcpStream, RuntimeError> {
+    let step = Step::Dial;
+    let inspect = docker.inspect_container(&id.0, None);
+    let found = within(step, Subject::Existing(&id.0), PING_TIMEOUT, inspect).await?;
+    let (pid, id) = (
+        found.state.and_then(|state| state.pid).unwrap_or(0),
+        id.clone(),
+    );
+    let dialling = async {
+        let (made, sockets) = oneshot::channel();
+        // The thread ends in the pod's namespace, so it must not be one of a pool.
+        std::thread::Builder::new().spawn(move || drop(made.send(sockets_in(pid, &id))))?;
+        let (v4, v6) = sockets.await.map_err(io::Error::other)??;
+        match (v4.connect((Ipv4Addr::LOCALHOST, port).into()).await, v6) {
+            (Err(err), Some(v6)) => v6
+                .connect((Ipv6Addr::LOCALHOST, port).into())
+                .await
+                .or(Err(err)),
+            (dialled, _) => dialled,
+        }
+    };
+    let dialled = tokio::time::timeout(PING_TIMEOUT, dialling).await;
+    let dialled = dialled.map_err(|_| RuntimeError::TimedOut {
+        step,
+        after: PING_TIMEOUT,
+    })?;
+    dialled.map_err(|err| RuntimeError::Refused {
+        step,
+        message: format!("{step}: {err}"),
+    })
+}
+
+/// Moves this thread into the network of a sandbox, and makes a socket of each address family.
+fn sockets_in(pid: i64, sandbox: &SandboxId) -> io::Result<(TcpSocket, Option<TcpSocket>)> {
+    let space = File::open(format!("/proc/{pid}/ns/net"))?;
+    // The number may be that of another process by now.
+    if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains(&*sandbox.0) {
+        return Err(io::Error::other(
+            "the agent cannot see the sandbox's process",
+        ));
+    }
+    move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Network))?;
+    Ok((TcpSocket::new_v4()?, TcpSocket::new_v6().ok()))
+}

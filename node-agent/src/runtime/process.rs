@@ -1,0 +1,22 @@
+//! The streams of a process in a container, for exec and attach.
+
+use std::pin::Pin;
+
+use futures_util::stream::BoxStream;
+use skiff_streams::{Output, Size};
+use tokio::io::AsyncWrite;
+
+use super::Answer;
+
+/// Sets the size of a terminal.
+pub type Resize = Box<dyn Fn(Size) -> Answer<'static, ()> + Send + Sync>;
+
+/// A connection to a process. Dropping it ends the input, and hangs up the terminal of a command.
+pub struct Process {
+    /// The standard input, if it is connected.
+    pub input: Option<Pin<Box<dyn AsyncWrite + Send>>>,
+    /// The output, to be read up to [`Output::End`].
+    pub output: BoxStream<'static, Output>,
+    /// The terminal, if the process has one.
+    pub terminal: Option<Resize>,
+}

@@ -1,0 +1,132 @@
+//! `POST /pods/UID/session`: exec, attach, or a connection to a port. The first record of the request names the
+//! target; input follows it, and the answer carries the output.
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::{Frame, Incoming};
+use skiff_api::{Reason, Status};
+use skiff_streams::{End, Input, Output, Target, read_some, record};
+use tokio::io::{AsyncRead, AsyncWriteExt as _};
+use tokio::sync::mpsc;
+use tokio_util::io::StreamReader;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::answer::Answer;
+use super::{Tunnel, connect};
+use crate::chain::Chain;
+use crate::runtime::{ContainerId, Process, RuntimeError};
+use crate::sight::is_running;
+
+/// Records that wait for the server. A full queue holds the process back.
+const QUEUE: usize = 4;
+
+impl Tunnel {
+    /// Opens a session. It lasts until the server ends or resets its request.
+    ///
+    /// # Errors
+    /// 400 if the container does not run, 503 if the Engine or the port refuses.
+    pub(super) async fn session(&self, uid: &str, body: Incoming) -> Result<Answer, Status> {
+        let mut from = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
+        let target = record::read_target(&mut from).await;
+        let process =
+            match target.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))? {
+                Target::Port(port) => self.port(uid, port).await?,
+                Target::Process {
+                    container,
+                    command,
+                    stdio,
+                } => {
+                    let id = self.running(uid, &container)?;
+                    self.runtime
+                        .open(&id, command.as_deref(), stdio)
+                        .await
+                        .map_err(|err| unavailable(&err))?
+                }
+            };
+        let (to, records) = mpsc::channel(QUEUE);
+        let task = AbortOnDropHandle::new(tokio::spawn(carry(process, from, to)));
+        let frames = stream::unfold((records, task), |(mut records, task)| async {
+            Some((Ok(Frame::data(records.recv().await?)), (records, task)))
+        });
+        Ok(Answer::new(BodyExt::boxed_unsync(StreamBody::new(frames))))
+    }
+
+    fn running(&self, uid: &str, name: &str) -> Result<ContainerId, Status> {
+        let view = self.view.borrow();
+        let latest = view.sights.get(uid).and_then(|sight| sight.latest(name));
+        let id = latest
+            .filter(|one| is_running(one))
+            .map(|one| one.id.clone());
+        id.ok_or_else(|| {
+            Status::failure(
+                Reason::BadRequest,
+                format!("container {name:?} is not running"),
+            )
+        })
+    }
+
+    async fn port(&self, uid: &str, port: u16) -> Result<Process, Status> {
+        let sandbox = self.sandbox(uid)?;
+        let socket = match self.runtime.dial_loopback(&sandbox.id, port).await {
+            Ok(socket) => socket,
+            // The program may listen on the pod's address alone, or the agent may not enter the pod's network.
+            Err(err) => connect::dial(&sandbox, port)
+                .await
+                .map_err(|_| unavailable(&err))?,
+        };
+        drop(socket.set_nodelay(true));
+        let (from, to) = socket.into_split();
+        let output = stream::unfold(from, |mut from| async {
+            // A reset counts as an end: kubectl gives up all its connections when one reports a failure.
+            let piece = read_some(&mut from).await.ok().flatten();
+            Some((
+                piece.map_or(Output::End(End::Exited(0)), Output::Stdout),
+                from,
+            ))
+        });
+        Ok(Process {
+            input: Some(Box::pin(to)),
+            output: output.boxed(),
+            terminal: None,
+        })
+    }
+}
+
+/// Carries both directions, each at its own pace, until the server's request ends.
+async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sender<Bytes>) {
+    let Process {
+        mut input,
+        mut output,
+        terminal,
+    } = process;
+    let up = async {
+        while let Ok(message) = record::read(&mut from).await {
+            // These calls fail when the process has ended, which its output reports.
+            match (Input::decode(message), &mut input, &terminal) {
+                (Some(Input::Data(data)), Some(input), _) => drop(input.write_all(&data).await),
+                // A terminal has no half-close: the Engine would end the output too.
+                (Some(Input::Eof), Some(input), None) => drop(input.shutdown().await),
+                (Some(Input::Resize(size)), _, Some(resize)) => drop(resize(size).await),
+                (Some(Input::Data(_) | Input::Eof | Input::Resize(_)) | None, ..) => {}
+            }
+        }
+    };
+    let down = async {
+        while let Some(message) = output.next().await {
+            let is_last = matches!(message, Output::End(_));
+            if to.send(record::encode(message.encode())).await.is_err() || is_last {
+                break;
+            }
+        }
+        to.closed().await;
+    };
+    tokio::select! {
+        () = up => {}
+        () = down => {}
+    }
+}
+
+fn unavailable(error: &RuntimeError) -> Status {
+    Status::failure(Reason::ServiceUnavailable, Chain(error).to_string())
+}

@@ -1,0 +1,46 @@
+//! The part of a start that only ephemeral containers have. They come after their pod was checked, and their
+//! refusal must not stop the pod.
+
+use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec};
+
+use super::{Stopped, Work};
+use crate::memory::FailureKind;
+use crate::pod::DesiredPod;
+use crate::runtime::{ContainerSpec, Shared};
+use crate::sight::is_running;
+
+/// The place of ephemeral containers in a pod.
+pub(super) const FIELD: &str = "spec.ephemeralContainers";
+
+impl Work {
+    /// Checks an ephemeral container, and lets it see the processes of its target. Leaves other containers alone.
+    pub(super) fn complete_ephemeral(
+        &self,
+        pod: &DesiredPod,
+        wire: &Container,
+        spec: &mut ContainerSpec,
+    ) -> Result<(), Stopped> {
+        let whole = pod.spec();
+        let mut all = whole.ephemeral_containers.iter().flatten().enumerate();
+        let Some((index, own)) = all.find(|(_, one)| one.name == wire.name) else {
+            return Ok(());
+        };
+        let alone = PodSpec {
+            containers: vec![wire.clone()],
+            ..PodSpec::default()
+        };
+        let mut unmet = pod.unmet.iter().map(ToString::to_string);
+        let unmet = unmet.find(|why| why.starts_with(&format!("{FIELD}[{index}]")));
+        if let Some(why) = unmet.or_else(|| self.tools.allowance.refusal(&alone)) {
+            return Err(Stopped::Failed(FailureKind::Config, why));
+        }
+        if let (Some(name), Shared::Nothing) = (&own.target_container_name, &spec.processes) {
+            let Some(target) = self.sight.latest(name).filter(|one| is_running(one)) else {
+                let why = format!("the target container {name:?} is not running");
+                return Err(Stopped::Failed(FailureKind::Config, why));
+            };
+            spec.processes = Shared::Container(target.id.clone());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,52 @@
+//! The wire formats of exec, attach and port-forward, shared by server, agent and command line.
+//! Knows no pods and decides nothing. No length that a peer states is allocated unchecked.
+//!
+//! - [`Target`], [`Input`], [`Output`]: the messages of a session;
+//! - [`record`]: their form between server and agent;
+//! - [`websocket`], [`spdy`]: the frames between client and server, on a [`Connection`].
+
+mod connection;
+mod message;
+pub mod record;
+pub mod spdy;
+#[cfg(test)]
+mod tests;
+pub mod websocket;
+
+use std::io;
+
+use bytes::{BufMut as _, Bytes};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+pub use connection::{Connection, Sink, Source};
+pub use message::{End, Input, Output, Size, Stdio, Target, V4, V5, channel};
+
+/// The most data in one message. Longer frames of a client are read in pieces.
+pub const PIECE_MAX: usize = 32 << 10;
+
+/// Reads the next piece of a frame that has `left` more bytes, and counts it off.
+///
+/// # Errors
+/// The stream broke, or ended within the piece.
+pub async fn read_piece(
+    from: &mut (impl AsyncRead + Unpin),
+    left: &mut u64,
+) -> io::Result<Vec<u8>> {
+    let mut piece = vec![0; usize::try_from(*left).map_or(PIECE_MAX, |left| left.min(PIECE_MAX))];
+    *left -= from.read_exact(&mut piece).await? as u64;
+    Ok(piece)
+}
+
+/// Reads the bytes that have arrived, one piece at most; `None` at the end of the stream.
+///
+/// # Errors
+/// The stream broke.
+pub async fn read_some(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Bytes>> {
+    let mut piece = Vec::with_capacity(PIECE_MAX).limit(PIECE_MAX);
+    let length = from.read_buf(&mut piece).await?;
+    Ok((length > 0).then(|| piece.into_inner().into()))
+}
+
+fn invalid(what: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}

@@ -1,0 +1,180 @@
+//! The codecs with good and with hostile bytes.
+
+use base64::Engine as _;
+use proptest::prelude::*;
+use tokio::io::{AsyncWriteExt as _, join, sink};
+
+use super::spdy::Event;
+use super::websocket::Side::{Client, Server};
+use super::*;
+
+/// `streamType: text/plain` twice, as zlib compresses it with SPDY's dictionary.
+const BLOCKS: [&str; 2] = ["ePnjxqfCAqYjRnA6KylKTcwNgRQlXAg3AAAAAP//", "IiQPAAAA//8="];
+/// 20,000 zeros.
+const BOMB: &str = "ePnjxqfC7MExAQAAAMIg+6deDQ9gAAAAAAAAAAAAAAAAAAAAAAAAAFwIAAD//w==";
+
+/// The data by channel that a server reads from a WebSocket, and the error that ends the reading.
+#[tokio::main(flavor = "current_thread")]
+async fn by_websocket(bytes: &[u8]) -> (Vec<(u8, Bytes)>, Option<io::ErrorKind>) {
+    let mut client = Server.open(join(io::Cursor::new(bytes.to_vec()), sink()));
+    let (mut reader, mut read) = (Server.reader(&mut client.from, &client.to), Vec::new());
+    loop {
+        match reader.on_channel().await {
+            Ok(Some(piece)) => read.push(piece),
+            end => return (read, end.err().map(|err| err.kind())),
+        }
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn by_spdy(bytes: &[u8]) -> (Vec<Event>, Option<io::ErrorKind>) {
+    let mut client = spdy::open(join(io::Cursor::new(bytes.to_vec()), sink()));
+    let (mut reader, mut read) = (spdy::Reader::new(&mut client.from, &client.to), Vec::new());
+    loop {
+        match reader.event().await {
+            Ok(Some(event)) => read.push(event),
+            end => return (read, end.err().map(|err| err.kind())),
+        }
+    }
+}
+
+fn syn_stream(id: u32, block: &str) -> Vec<u8> {
+    let block = base64::engine::general_purpose::STANDARD
+        .decode(block)
+        .unwrap();
+    spdy::data(
+        0x8003_0001,
+        &[&id.to_be_bytes()[..], &[0; 6], &block].concat(),
+    )
+}
+
+#[test]
+fn the_key_is_answered_as_in_the_standard() {
+    assert_eq!(
+        websocket::accept(b"dGhlIHNhbXBsZSBub25jZQ=="),
+        "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
+    );
+}
+
+#[test]
+fn frames_say_how_long_they_are() {
+    let cases = [
+        (0, vec![0x81, 0]),
+        (125, vec![0x81, 125]),
+        (126, vec![0x81, 126, 0, 126]),
+        (65535, vec![0x81, 126, 255, 255]),
+        (65536, vec![0x81, 127, 0, 0, 0, 0, 0, 1, 0, 0]),
+    ];
+    for (length, head) in cases {
+        let content = vec![b'a'; length];
+        assert_eq!(Server.text(&content), [head, content].concat(), "{length}");
+    }
+}
+
+#[test]
+fn a_message_keeps_its_channel_over_fragments_and_pings() {
+    let frames = b"\x02\x80\0\0\0\0\0\x81\0\0\0\0\x04\x89\x80\0\0\0\0\x80\x81\x01\0\0\0\x60\x82\x82\0\0\0\0\0b";
+    assert_eq!(by_websocket(frames).0, [(4, "a".into()), (0, "b".into())]);
+}
+
+#[test]
+fn hostile_frames_end_the_connection() {
+    let invalid = Some(io::ErrorKind::InvalidData);
+    let cases: [(&str, &[u8]); 6] = [
+        ("no mask", b"\x82\x01a"),
+        ("an extension", b"\xc2\x80\0\0\0\0"),
+        ("a long ping", b"\x89\xfe\xff\xff\0\0\0\0"),
+        ("a ping in fragments", b"\x09\x80\0\0\0\0"),
+        ("a fragment of nothing", b"\x80\x80\0\0\0\0"),
+        (
+            "a message in a message",
+            b"\x02\x80\0\0\0\0\x82\x80\0\0\0\0",
+        ),
+    ];
+    for (name, bytes) in cases {
+        assert_eq!(by_websocket(bytes).1, invalid, "{name}");
+    }
+    let endless = by_websocket(&[&[0x82][..], &[0xff; 13 + PIECE_MAX]].concat());
+    assert_eq!(
+        (endless.0.len(), endless.1),
+        (1, Some(io::ErrorKind::UnexpectedEof))
+    );
+    let cases = [
+        (
+            "a long control frame",
+            b"\x80\x03\0\x01\0\xff\xff\xff".to_vec(),
+        ),
+        ("another version", spdy::data(0x8002_0006, &[0; 4])),
+        ("a bomb", syn_stream(1, BOMB)),
+        ("half a block", syn_stream(1, &BLOCKS[0][..20])),
+        (
+            "one id twice",
+            BLOCKS.map(|block| syn_stream(1, block)).concat(),
+        ),
+    ];
+    for (name, bytes) in cases {
+        assert_eq!(by_spdy(&bytes).1, invalid, "{name}");
+    }
+}
+
+#[test]
+fn headers_are_read_beyond_the_window_of_zlib() {
+    let ids = (1..5000).step_by(2);
+    let mut bytes = Vec::from_iter(
+        ids.clone()
+            .flat_map(|id| syn_stream(id, BLOCKS[usize::from(id > 1)])),
+    );
+    bytes.extend(b"\0\0\0\x03\x01\0\0\x01a");
+    let opened = ids.map(|id| Event::Open(id, [("streamtype".into(), "text/plain".into())].into()));
+    assert_eq!(
+        by_spdy(&bytes).0,
+        Vec::from_iter(opened.chain([Event::Data(3, "a".into()), Event::Fin(3)]))
+    );
+}
+
+#[tokio::test]
+async fn an_agent_can_send_output_only() {
+    for end in [End::Exited(0), End::Exited(130), End::Failed("no".into())].map(Output::End) {
+        let bytes = record::encode(end.clone().encode());
+        assert_eq!(
+            Output::decode(record::read(&mut &*bytes).await.unwrap()),
+            Some(end)
+        );
+    }
+    for (channel, data) in [(0, "a"), (255, "\x01"), (3, "{}"), (3, "[")] {
+        assert_eq!(Output::decode((channel, data.into())), None);
+    }
+    let long = record::read(&mut &[0xff; 5][..]).await;
+    assert_eq!(long.unwrap_err().kind(), io::ErrorKind::InvalidData);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_peer_is_found_without_reading() {
+    let (near, mut far) = tokio::io::duplex(64);
+    far.write_all(b"unread").await.unwrap();
+    drop(far);
+    let client = Server.open(near);
+    tokio::time::timeout(std::time::Duration::from_secs(60), client.to.broken())
+        .await
+        .unwrap();
+}
+
+proptest! {
+    #[test]
+    fn a_server_reads_what_a_client_wrote(length in 0..3 * PIECE_MAX) {
+        let data = Bytes::from_iter((0..251).cycle().take(length));
+        let (pieces, error) = by_websocket(&[Client.on_channel((7, data.clone())), Client.close()].concat());
+        prop_assert!(error.is_none() && pieces.iter().all(|(on, piece)| *on == 7 && piece.len() <= PIECE_MAX));
+        prop_assert_eq!(Bytes::from_iter(pieces.into_iter().flat_map(|(_, piece)| piece)), data);
+    }
+
+    #[test]
+    fn damaged_bytes_cause_no_panic(damage: Vec<(u8, u8)>) {
+        let mut bytes = [syn_stream(1, BLOCKS[0]), syn_stream(3, BLOCKS[1])].concat();
+        for (at, byte) in damage {
+            let at = usize::from(at) % bytes.len();
+            bytes[at] = byte;
+            drop((by_spdy(&bytes), by_websocket(&bytes[at..])));
+        }
+    }
+}
