@@ -13,6 +13,7 @@ use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
 use skiff_tests::given::BUSYBOX;
 use skiff_tests::{skiff, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 const CLIENTS: [&str; 3] = ["kubectl-1.27", "kubectl-1.37", "skiff"];
 const SESSIONS: usize = 200;
@@ -38,6 +39,7 @@ fn sessions_work_with_every_client_and_survive_faults() {
             scene.row(client, row);
         }
     }
+    scene.row("skiff", "bash late_reader.sh $K $POD");
     new_pods(&scene);
     proxy(&scene);
     tokio::runtime::Runtime::new()
@@ -47,8 +49,14 @@ fn sessions_work_with_every_client_and_survive_faults() {
                 kube::config::Kubeconfig::read_from(scene.cluster.kubeconfig_of(scene.follower));
             let client = kube::Client::try_from(kubeconfig.expect("a kubeconfig"));
             let pods = Api::default_namespaced(client.expect("a client"));
-            kube_rs(&pods, &scene.pod).await.expect("kube-rs works");
-            crowd(&pods, &scene).await.expect("every session answers");
+            timeout(PODS_MAX, kube_rs(&pods, &scene.pod))
+                .await
+                .expect("in time")
+                .expect("kube-rs works");
+            timeout(2 * PODS_MAX, crowd(&pods, &scene))
+                .await
+                .expect("in time")
+                .expect("every session answers");
         });
     losses(&mut scene);
 }
@@ -201,10 +209,9 @@ async fn kube_rs(pods: &Pods, pod: &str) -> Outcome {
     let mut copy = pods
         .exec(pod, ["sh", "-c", "cat >/www/copied; exit 5"], &with_input())
         .await?;
-    copy.stdin()
-        .ok_or("no input")?
-        .write_all(b"by kube-rs")
-        .await?;
+    let mut input = copy.stdin().ok_or("no input")?;
+    input.write_all(b"by kube-rs").await?;
+    input.shutdown().await?;
     let status = copy.take_status().ok_or("no status")?.await;
     assert_eq!(json!(status)["details"]["causes"][0]["message"], "5");
     let mut forward = pods.portforward(pod, &[9, 81]).await?;

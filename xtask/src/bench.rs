@@ -64,6 +64,9 @@ fn needs(args: &[String]) -> Vec<Need> {
     if all || names.contains(&"gateway") {
         needs.extend([Need::Nginx, Need::Haproxy]);
     }
+    if all || names.contains(&"streams") {
+        needs.push(Need::Clients);
+    }
     needs
 }
 
@@ -76,9 +79,10 @@ mod tests {
         let engine = [Need::Docker, Need::Busybox, Need::Shop];
         let rivals = [Need::Nginx, Need::Haproxy];
         let both = [&engine[..], &rivals].concat();
+        let all = [&both[..], &[Need::Clients]].concat();
         let cases: [(&str, &[Need]); 9] = [
-            ("", &both),
-            ("--json out", &both),
+            ("", &all),
+            ("--json out", &all),
             ("boot", &engine),
             ("api pods", &engine),
             ("api", &[]),

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use skiff_streams::{Output, Size};
 use tokio::io::AsyncWrite;
@@ -17,6 +18,8 @@ pub struct Process {
     pub input: Option<Pin<Box<dyn AsyncWrite + Send>>>,
     /// The output, to be read up to [`Output::End`].
     pub output: BoxStream<'static, Output>,
+    /// Ready when a command has ended. The engine soon discards the output that is unread by then.
+    pub exit: BoxFuture<'static, ()>,
     /// The terminal, if the process has one.
     pub terminal: Option<Resize>,
 }

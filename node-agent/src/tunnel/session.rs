@@ -20,6 +20,8 @@ use crate::sight::is_running;
 
 /// Records that wait for the server. A full queue holds the process back.
 const QUEUE: usize = 4;
+/// More records that may wait once a command has ended: the output that the Engine still holds, under 2 MB.
+const TAIL: usize = 512;
 
 impl Tunnel {
     /// Opens a session. It lasts until the server ends or resets its request.
@@ -44,7 +46,7 @@ impl Tunnel {
                         .map_err(|err| unavailable(&err))?
                 }
             };
-        let (to, records) = mpsc::channel(QUEUE);
+        let (to, records) = mpsc::channel(QUEUE + TAIL);
         let task = AbortOnDropHandle::new(tokio::spawn(carry(process, from, to)));
         let frames = stream::unfold((records, task), |(mut records, task)| async {
             Some((Ok(Frame::data(records.recv().await?)), (records, task)))
@@ -89,6 +91,7 @@ impl Tunnel {
             input: Some(Box::pin(to)),
             output: output.boxed(),
             terminal: None,
+            exit: Box::pin(std::future::pending()),
         })
     }
 }
@@ -99,7 +102,14 @@ async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sen
         mut input,
         mut output,
         terminal,
+        exit,
     } = process;
+    let tail = to.try_reserve_many(TAIL);
+    let exit = async {
+        exit.await;
+        drop(tail);
+        to.closed().await;
+    };
     let up = async {
         while let Ok(message) = record::read(&mut from).await {
             // These calls fail when the process has ended, which its output reports.
@@ -124,6 +134,7 @@ async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sen
     tokio::select! {
         () = up => {}
         () = down => {}
+        () = exit => {}
     }
 }
 

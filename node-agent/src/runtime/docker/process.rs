@@ -24,6 +24,8 @@ use crate::runtime::{ContainerId, Process, Resize, RuntimeError, Step};
 
 /// The Engine starts the commands of a container one by one, and hundreds may wait.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause between two looks at a command. The Engine keeps unread output for two seconds after its end.
+const EXIT_POLL: Duration = Duration::from_millis(250);
 /// The Engine always has keys that detach from a terminal, and holds the first one back until the next key.
 /// Its own first key is Ctrl-P, which shells need.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-],ctrl-@,ctrl-_,ctrl-],ctrl-@";
@@ -57,7 +59,7 @@ pub(super) async fn open(
         None => handle.attach(socket, &mut stdio).await?,
     };
     let (from, to) = tokio::io::split(TokioIo::new(stream));
-    let terminal = handle.clone();
+    let (terminal, exit) = (handle.clone(), Box::pin(handle.clone().exit()));
     let terminal: Resize = Box::new(move |size| Box::pin(terminal.clone().resize(size)));
     let reader = Reader {
         handle,
@@ -77,6 +79,7 @@ pub(super) async fn open(
     Ok(Process {
         input: stdio.stdin.then(|| Box::pin(to) as _),
         output: output.boxed(),
+        exit,
         terminal: stdio.tty.then_some(terminal),
     })
 }
@@ -162,6 +165,26 @@ impl Handle {
             }
         };
         self.call(polling).await.map_err(io::Error::other)
+    }
+
+    /// Waits for the end of the command. Asks the kernel if the command can be seen from here: that costs less.
+    async fn exit(self) {
+        let mut seen = None;
+        loop {
+            tokio::time::sleep(EXIT_POLL).await;
+            let exists = |pid: &i64| Path::new(&format!("/proc/{pid}")).exists();
+            match &seen {
+                Some(pid) if exists(pid) => {}
+                Some(_) => return,
+                None => match self.wait(has_started).await {
+                    Ok(Some(found)) if found.running == Some(true) => {
+                        seen = found.pid.filter(exists)
+                    }
+                    Ok(None) => std::future::pending().await,
+                    Ok(Some(_)) | Err(_) => return,
+                },
+            }
+        }
     }
 
     /// The Engine keeps the terminal of a command open without a client, so its shell would stay for ever.
