@@ -23,6 +23,8 @@ use crate::token::sha256_hex;
 /// joined there is the key alone.
 const PAIR: &str = "agent.pem";
 const CA: &str = "ca.crt";
+/// The key that an agent offers while it joins again.
+const NEXT_KEY: &str = "next.key";
 /// What the cluster is called on this machine.
 const INSTANCE: &str = "instance";
 /// The servers that the cluster named last: a JSON list of addresses.
@@ -200,9 +202,33 @@ impl Home {
     /// # Errors
     /// Making the key, or writing the file.
     pub fn new_key(&self) -> Result<String, IdentityError> {
+        self.make_key(PAIR)
+    }
+
+    /// A private key, PEM, that differs from the node's. It is kept until [`Home::forget_next_key`]: the servers may
+    /// give it the node's name just before the agent crashes.
+    pub(crate) fn next_key(&self) -> Result<String, IdentityError> {
+        match self.read(NEXT_KEY)? {
+            Some(key) if key != self.key()? => Ok(key),
+            Some(_) | None => self.make_key(NEXT_KEY),
+        }
+    }
+
+    /// Removes the next key, so that no later copy of the directory has a key that may become good.
+    pub(crate) fn forget_next_key(&self) -> Result<(), IdentityError> {
+        let path = self.dir.join(NEXT_KEY);
+        match fs::remove_file(&path) {
+            Err(source) if source.kind() != io::ErrorKind::NotFound => {
+                Err(IdentityError::Write { path, source })
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    fn make_key(&self, file: &str) -> Result<String, IdentityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(IdentityError::Make)?;
         let key = key.serialize_pem();
-        self.write(PAIR, &key)?;
+        self.write(file, &key)?;
         Ok(key)
     }
 
@@ -322,7 +348,8 @@ impl Home {
                 .open(&draft)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            fs::rename(&draft, &path)
+            fs::rename(&draft, &path)?;
+            fs::File::open(&self.dir)?.sync_all()
         };
         work().map_err(|source| IdentityError::Write {
             path: path.clone(),

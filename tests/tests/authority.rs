@@ -85,6 +85,22 @@ fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
     wait_for_stage(&cluster, "nodes with a certificate of it: 1 of 1\n");
 }
 
+#[test]
+fn a_node_that_was_removed_under_another_ca_comes_back_with_a_new_key() {
+    let mut cluster = Cluster::with_agents(1);
+    let node = format!("{}-1", cluster.prefix);
+    let path = r"{.metadata.annotations.skiff\.io/public-key}";
+    let ask = format!("get node {node} -o jsonpath={path}");
+    let stolen = cluster.skiff(&ask).ok();
+    cluster.agent(&node).kill();
+    cluster.skiff(&format!("node remove {node} --yes")).ok();
+    let backup = back_up(&cluster);
+    restore(&mut cluster, &backup, &["--new-ca"]);
+    cluster.add_agent(&node);
+    let key = wait::until("it is back", FOLLOWED_MAX, || cluster.skiff(&ask).result());
+    assert_ne!(key, stolen);
+}
+
 /// The pod's container, and since when it runs.
 fn container(cluster: &Cluster, pod: &Value) -> Vec<String> {
     let containers = cluster.containers_of(pod).into_iter();

@@ -127,14 +127,11 @@ impl Renewal {
                 return Ok(());
             }
         };
-        let servers = &self.config.servers;
-        // The node may have been removed because its key was stolen: that key must not become good again.
-        let key = if why == Refusal::Removed {
-            self.home.new_key()?
-        } else {
-            self.home.key()?
-        };
-        let joined = match join::join(servers, &token, node, key).await {
+        let joined = self.join(node, &token, why).await;
+        if joined.is_err() {
+            self.home.forget_next_key()?;
+        }
+        let joined = match joined {
             // The token is as old as the certificate.
             Err(JoinError::WrongCa { .. }) if why == Refusal::OtherCa => {
                 self.wait(refusal());
@@ -144,11 +141,31 @@ impl Renewal {
         };
         let taken = self.take(joined).await;
         taken.map_err(|error| AgentError::Ended(Chain(&error).to_string()))?;
+        self.home.forget_next_key()?;
         // Whatever else was said was about the old certificate.
         self.refused.mark_unchanged();
         self.waits = false;
         tracing::info!(node, reason = why.word(), "joined the cluster again");
         Ok(())
+    }
+
+    /// Joins with a new key, unless the node's name still belongs to the old one. The node may have been removed
+    /// because its key was stolen, and that key must not become good again.
+    async fn join(
+        &self,
+        node: &str,
+        token: &JoinToken,
+        why: Refusal,
+    ) -> Result<Identity, JoinError> {
+        let with = |key| join::join(&self.config.servers, token, node, key);
+        if why == Refusal::Removed {
+            return with(self.home.new_key()?).await;
+        }
+        // The other refusals do not tell whether the node was removed as well.
+        match with(self.home.next_key()?).await {
+            Err(JoinError::NameTaken { .. }) => with(self.home.key()?).await,
+            joined => joined,
+        }
     }
 
     /// Says once what people have to do.

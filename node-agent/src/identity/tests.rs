@@ -108,3 +108,22 @@ fn requests_name_the_node() {
     let made = request("n1", key).expect("a request");
     assert!(made.csr.contains("BEGIN CERTIFICATE REQUEST"));
 }
+
+#[test]
+fn the_next_key_outlives_a_crash_and_is_never_the_nodes() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = || Home::open(dir.path()).unwrap();
+    let (old, next) = (home().key().unwrap(), home().next_key().unwrap());
+    assert_ne!(old, next);
+    assert_eq!(
+        home().next_key().unwrap(),
+        next,
+        "a crash before the answer"
+    );
+    assert_eq!(home().key().unwrap(), old);
+    home().write(PAIR, &next).unwrap();
+    let third = home().next_key().unwrap();
+    assert_ne!(third, next, "a crash after the answer was kept");
+    home().forget_next_key().unwrap();
+    assert_ne!(home().next_key().unwrap(), third);
+}
