@@ -18,9 +18,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::chain::Chain;
 use crate::desired::Desired;
+use crate::events::Tone;
 use crate::plan::{Action, World, is_over, orphan_grace, plan};
 use crate::probe::Probes;
-use crate::report::{self, Facts};
+use crate::report::{self, DEADLINE_EXCEEDED, Facts, OVERDUE};
 use crate::resize;
 use crate::runtime::RuntimeError;
 use crate::sight::{Sight, Sights, sort};
@@ -93,6 +94,8 @@ struct Between {
     words: Words,
     /// Pods whose deletion was confirmed; the watch will say so too.
     confirmed: BTreeSet<Arc<str>>,
+    /// Pods whose passed deadline has its Event.
+    overdue: BTreeSet<Arc<str>>,
     refreshed: Option<Instant>,
     /// The last wake-up.
     woken: Option<Instant>,
@@ -156,6 +159,7 @@ impl Reconciler {
             None
         };
         self.report(between, &desired, &sights, now);
+        self.tell_deadlines(between, &desired, now);
         if desired.synced {
             self.forget(between, &desired, &sights);
             self.refresh(between, &desired);
@@ -260,6 +264,18 @@ impl Reconciler {
             self.statuses.tell(pod, status);
         }
         self.statuses.retain(|uid| desired.pods.contains_key(uid));
+    }
+
+    /// Records one Event for each pod that its deadline ends.
+    fn tell_deadlines(&self, between: &mut Between, desired: &Desired, now: Millis) {
+        between.overdue.retain(|uid| desired.pods.contains_key(uid));
+        for (uid, pod) in &desired.pods {
+            let is_overdue = !pod.terminal && pod.deadline.is_some_and(|at| at <= now);
+            if is_overdue && between.overdue.insert(Arc::clone(uid)) {
+                let events = &self.tools.events;
+                events.pod(&pod.pod, Tone::Normal, DEADLINE_EXCEEDED, OVERDUE.into());
+            }
+        }
     }
 
     /// Drops what concerns pods that are no more.

@@ -21,6 +21,11 @@ use crate::pod::{DesiredPod, Role};
 use crate::sight::Sight;
 use conditions::{LASTING, PASSING, Progress};
 
+/// The reason of a pod that has outlived its `activeDeadlineSeconds`, in its status and its Event.
+pub(crate) const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
+/// The message that goes with that reason.
+pub(crate) const OVERDUE: &str = "Pod was active on the node longer than the specified deadline";
+
 /// Everything that a status rests on.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {

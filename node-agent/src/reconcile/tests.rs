@@ -3,6 +3,7 @@
 mod files;
 mod images;
 mod isolation;
+mod lifecycle;
 mod rig;
 
 use std::time::Duration;

@@ -153,12 +153,14 @@ fn last_state(
 fn unseen(facts: &Facts<'_>, part: &Part, image: String) -> ContainerStatus {
     let known = facts.pod.known_status(&part.name);
     let is_done = part.role == Role::Init && is_done(facts, part);
-    let is_over = facts.pod.terminal || is_finished(facts.pod, facts.sight, part);
+    let is_over = is_over(facts.pod, facts.sight, facts.now);
+    let is_lost = is_over && !awaits_init(facts, part);
     let ended = known
-        .filter(|_| is_done || is_over)
+        .filter(|_| is_done || is_over || is_finished(facts.pod, facts.sight, part))
         .and_then(|known| known.state.clone())
         .filter(|state| state.terminated.is_some())
-        .or_else(|| is_done.then(removed));
+        .or_else(|| is_done.then(removed))
+        .or_else(|| is_lost.then(lost));
     let waiting = || WireState {
         waiting: Some(not_yet(facts, part)),
         ..WireState::default()
@@ -195,6 +197,26 @@ fn removed() -> WireState {
     }
 }
 
+/// The state of a container that does not exist when its pod ends, in Kubernetes' words.
+fn lost() -> WireState {
+    WireState {
+        terminated: Some(ContainerStateTerminated {
+            exit_code: 137,
+            reason: Some("ContainerStatusUnknown".into()),
+            message: Some("The container could not be located when the pod was terminated".into()),
+            ..ContainerStateTerminated::default()
+        }),
+        ..WireState::default()
+    }
+}
+
+/// Whether an init container before this container has yet to succeed.
+fn awaits_init(facts: &Facts<'_>, part: &Part) -> bool {
+    let parts = facts.pod.parts.iter();
+    let mut before = parts.take_while(|other| other.name != part.name);
+    before.any(|other| other.role == Role::Init && !is_done(facts, other))
+}
+
 /// Why a container has not been started yet.
 fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
     let uid = &facts.pod.pod.uid;
@@ -208,14 +230,8 @@ fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
             Some(Arc::clone(&failure.message)),
         );
     }
-    let initializing = part.role == Role::Main
-        && facts
-            .pod
-            .parts
-            .iter()
-            .any(|part| part.role == Role::Init && !is_done(facts, part));
     reason(
-        if initializing {
+        if awaits_init(facts, part) {
             "PodInitializing"
         } else {
             "ContainerCreating"

@@ -1,7 +1,7 @@
 //! A pod's phase: Kubernetes' rule.
 
-use super::Facts;
 use super::containers::Reported;
+use super::{DEADLINE_EXCEEDED, Facts, OVERDUE};
 use crate::plan::{EVICTED, has_failed_init};
 use crate::pod::Role;
 
@@ -30,8 +30,8 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
         .is_some_and(|deadline| deadline <= facts.now)
     {
         let cause = Cause {
-            reason: Some("DeadlineExceeded".into()),
-            message: Some("Pod was active on the node longer than the specified deadline".into()),
+            reason: Some(DEADLINE_EXCEEDED.into()),
+            message: Some(OVERDUE.into()),
         };
         return ("Failed", cause);
     }

@@ -1,0 +1,69 @@
+//! Deadlines, hooks and probes, as statuses and Events show them.
+
+use super::*;
+
+#[tokio::test(start_paused = true)]
+async fn a_deadline_is_told_of_the_pods_that_it_ends() {
+    for (image, events) in [("endless:1", 1), ("quick:1", 0)] {
+        let rig = Rig::new(Images::All);
+        rig.sim.program("quick:1", exit(0, ""));
+        let mut pod = pod("web", json!([{"name": "a", "image": image}]));
+        pod["spec"]["restartPolicy"] = json!("Never");
+        pod["spec"]["activeDeadlineSeconds"] = json!(5);
+        rig.apply(pod);
+        rig.after(Duration::from_secs(60)).await;
+        assert_eq!(rig.events("DeadlineExceeded"), events, "{image}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_container_of_an_ended_pod_is_being_created() {
+    let inits = json!([{"name": "i", "image": "shop:1"}, {"name": "j", "image": "shop:1"}]);
+    for inits in [json!([]), inits] {
+        let rig = Rig::new(Images::remote(["shop:1"]));
+        rig.sim.hold(Step::PullImage);
+        let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
+        pod["spec"]["initContainers"] = inits;
+        pod["spec"]["activeDeadlineSeconds"] = json!(5);
+        rig.apply(pod);
+        rig.until_status("web", "Failed", |_| true).await;
+        let status = rig.status("web").to_string();
+        assert!(!status.contains("ContainerCreating"), "{status}");
+        assert_eq!(status.matches("ContainerStatusUnknown").count(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sleep_before_the_stop_lasts_no_longer_than_the_grace() {
+    for (sleep, expected) in [(0, 0), (3, 3), (60, 5)] {
+        let rig = Rig::new(Images::All);
+        let hook = json!({"preStop": {"sleep": {"seconds": sleep}}});
+        let container = json!({"name": "a", "image": "shop:1", "lifecycle": hook});
+        rig.apply(pod("web", json!([container])));
+        rig.until_status("web", "Running", |_| true).await;
+        let deleted = tokio::time::Instant::now();
+        rig.delete("web");
+        rig.until("the pod is gone", || !rig.servers.has("web"))
+            .await;
+        assert_eq!(deleted.elapsed().as_secs(), expected, "sleep {sleep}");
+    }
+}
+
+#[tokio::test]
+async fn a_redirect_that_is_not_followed_is_a_success_with_a_warning() {
+    let (server, _task) = crate::fake::server(|_| (302, "moved".into())).await;
+    let port = url::Url::parse(&server.to_string()).unwrap().port();
+    let probe = json!({"httpGet": {"host": "127.0.0.1", "port": port, "path": "/"}});
+    let container = json!({"name": "a", "image": "shop:1", "readinessProbe": probe});
+    let rig = Rig::new(Images::All);
+    rig.apply(pod("web", json!([container])));
+    rig.until_status("web", "Running", |status| {
+        status["containerStatuses"][0]["ready"] == true
+    })
+    .await;
+    let words = "Readiness probe warning: Probe terminated redirects, Response body: moved";
+    let told = rig.until_event("ProbeWarning", words);
+    tokio::time::timeout(Duration::from_secs(20), told)
+        .await
+        .expect("an Event");
+}
