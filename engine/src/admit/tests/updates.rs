@@ -254,3 +254,29 @@ fn an_object_leaves_room_for_what_the_cluster_adds() {
     let scaled = set(before.to_value(), "/spec/replicas", json!(0));
     assert_eq!(code(updated(&before, scaled)), 200, "it does not grow");
 }
+
+#[test]
+fn annotations_for_app_armor_stay_as_they_were() {
+    let key = "container.apparmor.security.beta.kubernetes.io/web";
+    let (none, usual) = (json!({"a": "b"}), json!({key: "runtime/default"}));
+    let cases = [
+        (&none, &usual, "may not add AppArmor"),
+        (&usual, &none, "may not remove or update"),
+        (
+            &usual,
+            &json!({key: "unconfined"}),
+            "may not remove or update",
+        ),
+        (
+            &usual,
+            &json!({key: "runtime/default", "a": "b"}),
+            "admitted",
+        ),
+    ];
+    for (before, after, expected) in cases {
+        let annotated = |pod, with: &Value| set(pod, "/metadata/annotations", with.clone());
+        let old = stored(Kind::Pod, annotated(pod(), before));
+        let found = message(updated(&old, annotated(old.to_value(), after)));
+        assert!(found.contains(expected), "{before} to {after}: {found}");
+    }
+}

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
+use super::warnings::APP_ARMOR;
 use crate::admit::field::{At, Errors};
 use crate::admit::map;
 
@@ -14,6 +15,7 @@ const CHANGED: &str = "pod updates may not change fields other than \
     `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 pub(in crate::kinds) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    app_armor(&old.field("metadata"), &new.field("metadata"), errors);
     let (was, is) = (old.field("spec"), new.field("spec"));
     if was.value() == is.value() {
         return;
@@ -49,6 +51,24 @@ pub(in crate::kinds) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, erro
     if before != after {
         let changed = differing_fields(&before, &after).join(", ");
         errors.forbidden(&is, &format!("{CHANGED}\nchanged: {changed}"));
+    }
+}
+
+/// Pod Security judges these annotations when a pod is created, so they stay as they were.
+fn app_armor(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let (was, is) = (old.field("annotations"), new.field("annotations"));
+    for (key, profile) in was.entries() {
+        if key.starts_with(APP_ARMOR) && is.key(key).value() != Some(profile) {
+            errors.forbidden(
+                &is.key(key),
+                "may not remove or update AppArmor annotations",
+            );
+        }
+    }
+    for (key, _) in is.entries() {
+        if key.starts_with(APP_ARMOR) && !was.key(key).exists() {
+            errors.forbidden(&is.key(key), "may not add AppArmor annotations");
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::admit::field::At;
 use crate::kinds::warnings::{IGNORED_HERE, Warnings};
 
 /// What the names of old annotations begin with that choose a container's AppArmor profile.
-const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
+pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// A row of [`OLD_LABELS`].
 type OldLabel = (&'static str, &'static str, &'static str);
