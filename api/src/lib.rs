@@ -31,7 +31,7 @@ pub mod webhook;
 pub use key::{Key, Revision, Uid};
 pub use kind::{CustomKind, Kind, KindInfo, Scope, Subresource};
 pub use labels::Labels;
-pub use node::{OLD_LABELS, is_nodes_own_label};
+pub use node::{MACHINE_LABEL, OLD_LABELS, is_nodes_own_label};
 pub use object::{Malformed, Object};
 pub use resource::{Custom, Resource};
 pub use selector::{FieldSelector, LabelSelector, SelectorError};

@@ -15,6 +15,9 @@ const KUBERNETES: [&str; 11] = [
     "node.kubernetes.io/instance-type",
 ];
 
+/// Nodes with the same value of this label run on one machine, and share its ports.
+pub const MACHINE_LABEL: &str = "skiff.io/machine";
+
 /// Labels of before, which old manifests still select by: what each is called today, and the version
 /// of Kubernetes since which it is.
 pub const OLD_LABELS: [(&str, &str, &str); 5] = [

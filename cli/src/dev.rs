@@ -8,6 +8,7 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use skiff_api::MACHINE_LABEL;
 use skiff_control_plane::server::{Server, ServerConfig, ServerError};
 use skiff_node_agent::AgentConfig;
 use skiff_node_agent::images::Thresholds;
@@ -138,6 +139,7 @@ fn start_nodes(
         config.token_file = Some(server.agent_token.clone());
         config.starts_max = Some(starts_max);
         config.network = args.network;
+        config.labels.insert(MACHINE_LABEL.into(), "dev".into());
         // The server ends with its nodes, and nobody replaces anything meanwhile.
         config.restart_grace = Duration::ZERO;
         config.grants = args.grants.clone().into();

@@ -112,7 +112,7 @@ impl Cluster {
     ) {
         let mut why = None;
         for Waiting { pod, value } in class {
-            if let Some(slot) = choice.next() {
+            if let Some(slot) = choice.next(self) {
                 self.assume(pod, slot);
                 choice.placed(self, slot);
                 let node = self

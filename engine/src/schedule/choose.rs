@@ -42,8 +42,11 @@ impl Choice {
     }
 
     /// The best node for the next pod. It is offered again by [`Choice::placed`].
-    pub(super) fn next(&mut self) -> Option<Slot> {
-        self.heap.pop().map(|Reverse((_, slot))| slot)
+    pub(super) fn next(&mut self, cluster: &Cluster) -> Option<Slot> {
+        // Ports are checked last: a pod on one node may have taken those of other nodes.
+        let has_ports = |node| cluster.has_ports(node, &self.demand.ports);
+        let mut best = std::iter::from_fn(|| self.heap.pop()).map(|Reverse((_, slot))| slot);
+        best.find(|slot| cluster.node(*slot).is_some_and(has_ports))
     }
 
     /// Offers a node again, after a pod was placed on it.

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use skiff_api::{
-    Effect, HostPort, Key, Kind, Labels, NOT_READY, Object, Revision, Taint, UNREACHABLE, Uid,
+    Effect, HostPort, Key, Kind, Labels, MACHINE_LABEL, NOT_READY, Object, Revision, Taint,
+    UNREACHABLE, Uid,
 };
 
 use super::demand::Room;
@@ -57,7 +58,7 @@ impl Node {
     }
 
     /// Whether one of these host ports is taken.
-    pub(super) fn takes_any(&self, ports: &[HostPort]) -> bool {
+    fn takes_any(&self, ports: &[HostPort]) -> bool {
         let is_taken = |port: &HostPort| self.ports.keys().any(|taken| taken.collides_with(port));
         ports.iter().any(is_taken)
     }
@@ -248,6 +249,20 @@ impl Cluster {
             }
         }
         true
+    }
+
+    /// Whether these host ports are free on a node, and on the other nodes of its machine.
+    pub(super) fn has_ports(&self, node: &Node, ports: &[HostPort]) -> bool {
+        if ports.is_empty() {
+            return true;
+        }
+        let Some(machine) = node.labels.get(MACHINE_LABEL) else {
+            return !node.takes_any(ports);
+        };
+        let is_beside = |other: &Node| other.labels.get(MACHINE_LABEL) == Some(machine);
+        !self
+            .slots()
+            .any(|(_, other)| is_beside(other) && other.takes_any(ports))
     }
 
     /// Remembers that a pod fitted nowhere.

@@ -36,7 +36,6 @@ pub(super) fn has_room(node: &Node, demand: &Demand) -> bool {
             .others
             .iter()
             .all(|(name, amount)| *amount <= node.left_of(name))
-        && !node.takes_any(&demand.ports)
 }
 
 /// What is not asked for fits even where too much is taken.
@@ -49,7 +48,8 @@ pub(super) fn verdicts(cluster: &Cluster, demand: &Demand) -> Vec<Verdict> {
     cluster
         .by_name()
         .map(|node| {
-            let unfit = nature(node, demand).map_or_else(|| shortages(node, demand), |no| vec![no]);
+            let unfit = nature(node, demand)
+                .map_or_else(|| shortages(cluster, node, demand), |no| vec![no]);
             Verdict {
                 node: node.name.clone(),
                 unfit,
@@ -59,8 +59,8 @@ pub(super) fn verdicts(cluster: &Cluster, demand: &Demand) -> Vec<Verdict> {
 }
 
 /// What a node has too little of.
-fn shortages(node: &Node, demand: &Demand) -> Vec<Unfit> {
-    if node.takes_any(&demand.ports) {
+fn shortages(cluster: &Cluster, node: &Node, demand: &Demand) -> Vec<Unfit> {
+    if !cluster.has_ports(node, &demand.ports) {
         return vec![Unfit::Ports];
     }
     let free = node.allocatable.minus(node.used);
