@@ -44,43 +44,57 @@ pub(super) fn is_reviewed(webhooks: &Webhooks, state: &State, write: &Write) -> 
 impl Pending {
     /// Proposes the plan's writes with the pods as webhooks leave them; returns when the set may be planned again.
     pub(super) async fn finish(self, writes: Vec<Write>) -> Key {
-        let (pods, others): (Vec<_>, Vec<_>) = writes
-            .into_iter()
-            .partition(|write| new_pod(write).is_some());
-        let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
-        let (writes, rest) = match self.admit_all(&pods).await {
-            (admitted, None) => ([admitted, others].concat(), RETRY),
-            (admitted, Some(why)) if admitted.is_empty() => {
-                let plan = plan::replica_set(&self.state, &self.set, Some(&why), &mut stamper());
-                (plan.writes, BACK_OFF)
-            }
-            // Status and events of the plan tell of more pods than there are; the next plan has the right ones.
-            (admitted, Some(_)) => (admitted, RETRY),
-        };
-        let is_current = self.store.state().get(&self.set) == self.state.get(&self.set);
-        if is_current && !writes.is_empty() {
-            // The set is planned again, whatever the outcome.
-            drop(told(self.store.propose_in(self.term, writes).await));
-        }
+        let rest = self.carry_out(writes).await;
         tokio::time::sleep(rest).await;
         self.set
     }
 
-    /// The writes of the pods that are admitted, and the denial at which the review stopped.
+    /// Reviews and writes the pods a few at a time. Returns how long the set rests.
+    async fn carry_out(&self, writes: Vec<Write>) -> Duration {
+        let (pods, others): (Vec<_>, Vec<_>) = writes
+            .into_iter()
+            .partition(|write| new_pod(write).is_some());
+        let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
+        // The first pod goes alone: if it is denied, the others would be as well.
+        let (first, later) = pods.split_at(pods.len().min(1));
+        for (turn, some) in std::iter::once(first)
+            .chain(later.chunks(AT_ONCE))
+            .enumerate()
+        {
+            let (admitted, denial) = self.admit_all(some).await;
+            if turn == 0 && denial.is_some() {
+                let plan =
+                    plan::replica_set(&self.state, &self.set, denial.as_deref(), &mut stamper());
+                self.propose(plan.writes).await;
+                return BACK_OFF;
+            }
+            if !self.propose(admitted).await || denial.is_some() {
+                // Status and events of the plan tell of more pods than there are; the next plan has the right ones.
+                return RETRY;
+            }
+        }
+        self.propose(others).await;
+        RETRY
+    }
+
+    /// Proposes writes, unless the set or its namespace has changed since the plan. Returns whether it did.
+    async fn propose(&self, writes: Vec<Write>) -> bool {
+        let namespace = Key::cluster(Kind::Namespace, &self.set.namespace);
+        let is_current = |key| self.store.state().get(key) == self.state.get(key);
+        is_current(&self.set)
+            && is_current(&namespace)
+            && !writes.is_empty()
+            && told(self.store.propose_in(self.term, writes).await).is_ok()
+    }
+
+    /// The writes of the pods that are admitted, and the last denial.
     async fn admit_all(&self, pods: &[&Object]) -> (Vec<Write>, Option<String>) {
         let (mut admitted, mut denial) = (Vec::new(), None);
-        // The first pod goes alone: if it is denied, the others would be as well.
-        let (first, others) = pods.split_at(pods.len().min(1));
-        for some in std::iter::once(first).chain(others.chunks(AT_ONCE)) {
-            let reviews: Vec<_> = some.iter().map(|pod| self.admit(pod)).collect();
-            for (pod, outcome) in some.iter().zip(join_all(reviews).await) {
-                match outcome {
-                    Ok(pod) => admitted.push(Write::create(pod)),
-                    Err(status) => denial = Some(without_name(&status.message, pod)),
-                }
-            }
-            if denial.is_some() {
-                break;
+        let reviews: Vec<_> = pods.iter().map(|pod| self.admit(pod)).collect();
+        for (pod, outcome) in pods.iter().zip(join_all(reviews).await) {
+            match outcome {
+                Ok(pod) => admitted.push(Write::create(pod)),
+                Err(status) => denial = Some(without_name(&status.message, pod)),
             }
         }
         (admitted, denial)

@@ -1,5 +1,7 @@
 //! Admission webhooks, answered over TLS by a server of the test.
 
+mod slow;
+
 use std::sync::Mutex;
 
 use base64::Engine as _;
@@ -35,6 +37,10 @@ async fn respond(path: &str, request: &Value) -> Value {
         "/unlabel" => patch("/metadata/labels", json!({})),
         "/mistype" => patch("/data", json!(3)),
         "/misname" => patch("/metadata/name", json!("No Name")),
+        "/held" => {
+            slow::ANSWERS.acquire().await.unwrap().forget();
+            json!({"allowed": true})
+        }
         "/stranger" => return json!({"allowed": true, "uid": "other"}),
         _ => std::future::pending().await,
     };
@@ -422,6 +428,9 @@ async fn pods_of_a_set_are_reviewed_and_hold_up_no_other_set() {
     hooked.until(Kind::Deployment, "denied the request").await;
     hooked.until(Kind::Deployment, "removed the labels").await;
     hooked.until(Kind::Pod, "seen").await;
+    hooked
+        .until(Kind::ReplicaSet, r#""fullyLabeledReplicas":2"#)
+        .await;
     assert_eq!(api.store.state().list(Kind::Pod, None).count(), 2);
     let sets = hooked.server.get("/apis/apps/v1/replicasets").await.is(200);
     assert!(

@@ -1,0 +1,44 @@
+//! What goes on while a webhook takes its time.
+
+use tokio::sync::Semaphore;
+
+use super::*;
+
+/// The answers that the webhook `held` may give.
+pub(super) static ANSWERS: Semaphore = Semaphore::const_new(0);
+
+/// Waits until webhooks have been asked so often; fails long before their time is over.
+async fn until_asked(hooked: &Hooked, times: usize) {
+    let mut pace = tokio::time::interval(std::time::Duration::from_millis(10));
+    let began = pace.tick().await;
+    while hooked.asked.lock().unwrap().len() < times {
+        assert!((pace.tick().await - began).as_secs() < 15, "too few calls");
+    }
+}
+
+#[tokio::test]
+async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
+    let hooked = Hooked::new().await;
+    let (server, api) = (&hooked.server, &hooked.server.api);
+    let (heard, stop) = (crate::loops::Heard::default(), CancellationToken::new());
+    tokio::spawn(crate::loops::run(
+        api.store.clone(),
+        api.hub.clone(),
+        heard,
+        stop,
+    ));
+    let more = json!({"rules": rules("CREATE", "pods"), "timeoutSeconds": 30});
+    hooked.install("validating", "held", more).await.is(201);
+    server.post(DEPLOYMENTS, deployment("d")).await.is(201);
+    let pods = || api.store.state().list(Kind::Pod, None).count();
+    ANSWERS.add_permits(1);
+    until_asked(&hooked, 2).await;
+    assert_eq!(pods(), 1, "the first pod does not wait for the second");
+    server
+        .delete("/api/v1/namespaces/shop", Value::Null)
+        .await
+        .is(200);
+    ANSWERS.add_permits(1);
+    hooked.until(Kind::ReplicaSet, "observedGeneration").await;
+    assert_eq!(pods(), 1, "the second pod comes too late");
+}
