@@ -192,6 +192,7 @@ kinds! {
     ServiceAccount, 1, "", "serviceaccounts", "serviceaccount", ["sa"], Namespaced, [], [Token];
     Service, 2, "", "services", "service", ["svc"], Namespaced, ["all"], [Status, Proxy];
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
+    LimitRange, 7, "", "limitranges", "limitrange", ["limits"], Namespaced, [], [];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
     ReplicaSet, 1, "apps", "replicasets", "replicaset", ["rs"], Namespaced, ["all"], [Status, Scale];
     MutatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "mutatingwebhookconfigurations",

@@ -16,6 +16,7 @@ mod event;
 mod ingress;
 mod ingress_class;
 mod lease;
+mod limit_range;
 mod namespace;
 mod network_policy;
 mod node;
@@ -120,6 +121,7 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::ServiceAccount => &service_account::RULES,
         Kind::Service => &service::RULES,
         Kind::Endpoints => &endpoints::RULES,
+        Kind::LimitRange => &limit_range::RULES,
         Kind::Deployment => &deployment::RULES,
         Kind::ReplicaSet => &replica_set::RULES,
         Kind::Lease => &lease::RULES,

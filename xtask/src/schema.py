@@ -8,7 +8,7 @@ from pathlib import Path
 # Whose fields are wanted; the types that they use come along.
 ROOTS = """
 admissionregistration.v1.MutatingWebhookConfiguration admissionregistration.v1.ValidatingWebhookConfiguration
-apiextensions.v1.CustomResourceDefinition events.v1.Event
+apiextensions.v1.CustomResourceDefinition events.v1.Event core.v1.LimitRange
 apps.v1.Deployment apps.v1.ReplicaSet authorization.v1.SelfSubjectAccessReview
 authorization.v1.SelfSubjectRulesReview autoscaling.v1.Scale coordination.v1.Lease core.v1.Binding
 core.v1.ConfigMap core.v1.Endpoints core.v1.Event core.v1.Namespace core.v1.Node core.v1.Pod core.v1.Secret

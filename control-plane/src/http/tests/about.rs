@@ -33,6 +33,7 @@ serviceaccounts
 services
 services/status
 endpoints
+limitranges
 "#]]
     );
     snapbox::assert_data_eq!(
