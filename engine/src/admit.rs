@@ -22,7 +22,7 @@ mod tests;
 use serde_json::{Map, Value};
 use skiff_api::{Kind, Millis, Object, Reason, Resource, Scope, Status, Subresource, Uid};
 
-use crate::kinds::{custom, rules};
+use crate::kinds::{custom, limits, rules};
 use crate::ownership::{self, Scope as Written, Writer};
 use crate::{Stamper, State, ingress_class, service_account};
 
@@ -126,6 +126,9 @@ pub fn create(
     complete(&of, &mut value);
     let rules = rules(kind);
     let owners = request.record(&of, None, None, &mut value);
+    if kind == Kind::Pod {
+        limits::complete(request.state, namespace, &mut value);
+    }
     if let Some(status) = (rules.first_status)(&value) {
         map(&mut value).insert("status".into(), status);
     }
@@ -146,6 +149,9 @@ pub fn create(
     (rules.validate_among)(request.state, None, &at, &mut errors);
     security::validate_labels(kind, None, &at, &mut errors);
     errors.into_result(kind, &name)?;
+    if kind == Kind::Pod {
+        limits::admit(request.state, namespace, &name, &value)?;
+    }
     let object = finish_within(OBJECT_MAX, kind, None, value, owners)?;
     security::admit_pod(request.state, None, &object)?;
     Ok(object)

@@ -50,7 +50,7 @@ pub use signing_request::{CLIENT_SIGNER, has_verdict};
 pub use warnings::warnings;
 
 pub(crate) use definition::CLEANUP;
-pub(crate) use pod::{validate_additions, validate_resize};
+pub(crate) use pod::{limits, validate_additions, validate_resize};
 
 use column::{AGE, Column, NAME};
 use warnings::Warnings;

@@ -34,6 +34,24 @@ impl Requests {
             others: others.filter(|(_, amount)| *amount > 0).collect(),
         }
     }
+
+    /// The most that the containers of a pod have at one time; `of` gives the amount of one container.
+    pub fn peak(spec: &Value, of: impl Fn(&Value) -> i64) -> i64 {
+        let mains = items(&spec["containers"])
+            .map(&of)
+            .fold(0, i64::saturating_add);
+        let (mut sidecars, mut peak) = (0_i64, 0);
+        for init in items(&spec["initContainers"]) {
+            // The sidecars before it run already.
+            let with_others = sidecars.saturating_add(of(init));
+            if text(&init["restartPolicy"]) == "Always" {
+                sidecars = with_others;
+            } else {
+                peak = peak.max(with_others);
+            }
+        }
+        mains.saturating_add(sidecars).max(peak)
+    }
 }
 
 /// The resources beside those that every node has.
@@ -65,20 +83,7 @@ fn effective(spec: &Value, name: &str) -> i64 {
         return whole.saturating_add(overhead);
     }
     let of = |container: &Value| read(field(container, "resources", "requests")).unwrap_or(0);
-    let mains = items(&spec["containers"])
-        .map(of)
-        .fold(0, i64::saturating_add);
-    let (mut sidecars, mut peak) = (0_i64, 0);
-    for init in items(&spec["initContainers"]) {
-        // The sidecars before it run already.
-        let with_others = sidecars.saturating_add(of(init));
-        if text(&init["restartPolicy"]) == "Always" {
-            sidecars = with_others;
-        } else {
-            peak = peak.max(with_others);
-        }
-    }
-    let all = mains.saturating_add(sidecars).max(peak);
+    let all = Requests::peak(spec, of);
     // Where nobody asks for anything, a limit of the whole pod is asked for.
     let limit = || read(field(spec, "resources", "limits")).unwrap_or(0);
     let all = if all == 0 { limit() } else { all };

@@ -9,7 +9,7 @@ use super::identity::check_same;
 use super::{
     OBJECT_MAX, Request, entry, finish_with, finish_within, keep, map, metadata, security,
 };
-use crate::kinds::{rules, validate_additions, validate_resize};
+use crate::kinds::{limits, rules, validate_additions, validate_resize};
 use crate::ownership::Writer;
 
 /// Admits new resources for the containers of a pod. Only the spec of the value counts; metadata and
@@ -17,9 +17,10 @@ use crate::ownership::Writer;
 ///
 /// # Errors
 /// 400 if the value is another object's, 409 if it names another uid or an older resourceVersion, 422
-/// for wrong amounts and for every other change of the spec.
+/// for wrong amounts and for every other change of the spec, 403 for amounts beyond a LimitRange.
 pub fn resize(old: &Object, value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let (new, owners) = change(old, value, request, Subresource::Resize, validate_resize)?;
+    limits::admit(request.state, &old.key().namespace, &old.key().name, &new)?;
     finish_with(Kind::Pod, new, owners)
 }
 

@@ -4,6 +4,7 @@ mod defaults;
 mod delete;
 mod invalid;
 mod laws;
+mod limits;
 mod network;
 mod nodes;
 mod security;

@@ -5,6 +5,7 @@ mod defaults;
 mod dns;
 mod doubles;
 mod ephemeral;
+pub(crate) mod limits;
 mod probe;
 mod qos;
 mod resize;
@@ -75,9 +76,10 @@ fn first_status(pod: &Value) -> Value {
 }
 
 /// Makes a whole pod of one that a controller copied from its template: defaults that only pods
-/// have, what its ServiceAccount gives it, and the first status.
+/// have, what LimitRanges and its ServiceAccount give it, and the first status.
 pub fn complete(state: &State, namespace: &str, value: &mut Value) {
     default(value);
+    limits::complete(state, namespace, value);
     service_account::complete(state, namespace, value);
     let status = first_status(value);
     map(value).insert("status".into(), status);

@@ -57,6 +57,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         // Other labels may let pods in that were refused.
         Kind::Namespace => inside(state, Some(&object.key().name)),
         Kind::ConfigMap if *object.key() == pod_security::config_key() => inside(state, None),
+        Kind::LimitRange => inside(state, Some(&object.key().namespace)),
         // The pods of some sets may have waited for it.
         Kind::ServiceAccount if change.was.is_none() => {
             inside(state, Some(&object.key().namespace))

@@ -7,6 +7,7 @@ use skiff_api::{Kind, Object, Status};
 use super::SOURCE;
 use crate::draft::Draft;
 use crate::event::{Note, Severity};
+use crate::kinds::limits;
 use crate::plan::Plan;
 use crate::plan::condition::{self, Condition, REPLICA_FAILURE};
 use crate::pod_security;
@@ -18,9 +19,13 @@ use crate::state::State;
 pub(super) fn why(state: &State, set: &Object, value: &Value) -> Option<String> {
     let key = set.key();
     let template = &value["spec"]["template"];
+    let name = format!("{}-", key.name);
+    if let Err(status) = limits::admit_template(state, &key.namespace, &name, template) {
+        return Some(status.message);
+    }
     let why = service_account::refusal(state, &key.namespace, template)
         .or_else(|| pod_security::refusal(state, &key.namespace, template))?;
-    Some(Status::forbidden(Kind::Pod, &format!("{}-", key.name), &why).message)
+    Some(Status::forbidden(Kind::Pod, &name, &why).message)
 }
 
 /// Writes it into the set's status, or takes it away.

@@ -322,3 +322,39 @@ fn pods_wait_for_their_service_account_and_get_its_pull_secrets() {
     let pod = world.active().remove(0).to_value();
     assert_eq!(pod["spec"]["imagePullSecrets"], secrets);
 }
+
+#[test]
+fn pods_get_the_defaults_of_a_limit_range_or_wait_for_a_wider_one() {
+    let cases = [
+        (
+            json!({"type": "Pod", "max": {"cpu": "4"}}),
+            "No limit is specified",
+        ),
+        (
+            json!({"type": "Container", "default": {"cpu": "1"}}),
+            "equal to cpu limit of 1",
+        ),
+    ];
+    for (item, why) in cases {
+        let mut world = world(0);
+        world.put(json!({"apiVersion": "v1", "kind": "LimitRange",
+            "metadata": {"namespace": "d", "name": "r"}, "spec": {"limits": [item]}}));
+        world.change(&key(), |set| {
+            set["spec"]["template"]["spec"]["containers"][0]["resources"] =
+                json!({"requests": {"cpu": "2"}});
+            set["spec"]["replicas"] = 1.into();
+        });
+        world.settle();
+        assert_eq!(world.active().len(), 0);
+        assert!(world.said("FailedCreate")[0].contains(why), "{why}");
+        world.change(&Key::new(Kind::LimitRange, "d", "r"), |range| {
+            range["spec"]["limits"] = json!([{"type": "Container", "default": {"cpu": "3"}}]);
+        });
+        world.settle();
+        let pod = world.active().remove(0).to_value();
+        assert_eq!(
+            pod["spec"]["containers"][0]["resources"]["limits"]["cpu"],
+            "3"
+        );
+    }
+}

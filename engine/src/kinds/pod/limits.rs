@@ -1,0 +1,143 @@
+//! What the LimitRanges of its namespace give a new pod, and demand of it: Kubernetes' admission plugin
+//! `LimitRanger`, in its words.
+
+use std::cmp::Ordering;
+
+use serde_json::Value;
+use skiff_api::json::{at, entries, items, text};
+use skiff_api::{Kind, Requests, Status, quantity};
+
+use crate::State;
+use crate::admit::field::{At, Errors};
+use crate::admit::{entry, fill};
+use crate::kinds::limit_range::thousandths;
+use crate::kinds::port::each;
+
+/// The items of one type in all LimitRanges of a namespace.
+fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
+    let ranges = state.list(Kind::LimitRange, Some(namespace));
+    let all = ranges.flat_map(|range| items(&range.to_value(), "/spec/limits").to_vec());
+    all.filter(|item| text(item, "/type") == of).collect()
+}
+
+/// Gives the containers of a new pod the requests and limits that they lack.
+pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
+    for item in bounds(state, namespace, "Container") {
+        for containers in ["initContainers", "containers"] {
+            for container in each(entry(pod, "spec"), containers) {
+                let resources = container
+                    .entry("resources")
+                    .or_insert_with(|| serde_json::json!({}));
+                for (list, source) in [("limits", "/default"), ("requests", "/defaultRequest")] {
+                    for (name, amount) in entries(&item, source) {
+                        fill(entry(resources, list), name, amount.clone());
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Refuses a pod that is out of bounds with 403, and names the first bound.
+pub(crate) fn admit(state: &State, namespace: &str, name: &str, pod: &Value) -> Result<(), Status> {
+    let refuse = |why: String| Status::forbidden(Kind::Pod, name, &why);
+    let containers = || {
+        items(pod, "/spec/initContainers")
+            .iter()
+            .chain(items(pod, "/spec/containers"))
+    };
+    for item in bounds(state, namespace, "Container") {
+        for container in containers() {
+            check(&item, |list, name| amount(container, list, name)).map_err(refuse)?;
+        }
+    }
+    for item in bounds(state, namespace, "Pod") {
+        let spec = at(pod, "/spec");
+        let total = |list: &str, name: &str| {
+            let is_named = containers().any(|one| amount(one, list, name).is_some());
+            let peak = Requests::peak(spec, |one| amount(one, list, name).unwrap_or(0));
+            amount(spec, list, name).or(is_named.then_some(peak))
+        };
+        check(&item, total).map_err(refuse)?;
+    }
+    Ok(())
+}
+
+/// Refuses a template whose pods would be out of bounds, or invalid with their defaults.
+pub(crate) fn admit_template(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    template: &Value,
+) -> Result<(), Status> {
+    if state
+        .list(Kind::LimitRange, Some(namespace))
+        .next()
+        .is_none()
+    {
+        return Ok(());
+    }
+    let (mut pod, mut errors) = (template.clone(), Errors::default());
+    super::complete(state, namespace, &mut pod);
+    (super::RULES.validate)(&At::root(&pod), &mut errors);
+    errors.into_result(Kind::Pod, name)?;
+    admit(state, namespace, name, &pod)
+}
+
+/// One of the `requests` or `limits` of a container or of a pod's spec, in thousandths.
+fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
+    thousandths(&At::root(of).field("resources").field(list).key(name))
+}
+
+/// Checks requests and limits against one item of a LimitRange.
+fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), String> {
+    let (of, item) = (text(item, "/type"), At::root(item));
+    let sides = [
+        ("min", "minimum", "request", Ordering::Less),
+        ("max", "maximum", "limit", Ordering::Greater),
+    ];
+    for (side, word, needed, beyond) in sides {
+        let bounds = item.field(side);
+        for (name, _) in bounds.entries() {
+            let bound = bounds.key(name);
+            let rule = format!("{word} {name} usage per {of} is {}", bound.text());
+            for (what, list) in [("limit", "limits"), ("request", "requests")] {
+                match amount(list, name) {
+                    None if what == needed => {
+                        return Err(format!("{rule}.  No {what} is specified"));
+                    }
+                    Some(found) if Some(found).cmp(&thousandths(&bound)) == beyond => {
+                        return Err(format!("{rule}, but {what} is {}", shown(name, found)));
+                    }
+                    None | Some(_) => {}
+                }
+            }
+        }
+    }
+    let ratios = item.field("maxLimitRequestRatio");
+    for (name, _) in ratios.entries() {
+        let ratio = ratios.key(name);
+        let rule = format!(
+            "{name} max limit to request ratio per {of} is {}",
+            ratio.text()
+        );
+        let positive = |what: &str| {
+            let found = amount(&format!("{what}s"), name).filter(|found| *found > 0);
+            found.ok_or_else(|| format!("{rule}, but no {what} is specified or {what} is 0"))
+        };
+        let (request, limit) = (positive("request")?, positive("limit")?);
+        let most = i128::from(thousandths(&ratio).unwrap_or(0));
+        if i128::from(limit) * 1000 > i128::from(request) * most {
+            let found = limit as f64 / request as f64;
+            return Err(format!("{rule}, but provided ratio is {found:.6}"));
+        }
+    }
+    Ok(())
+}
+
+fn shown(resource: &str, thousandths: i64) -> String {
+    match resource {
+        "cpu" => quantity::format_millicores(thousandths),
+        _ => quantity::format_bytes(thousandths / 1000),
+    }
+}
