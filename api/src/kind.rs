@@ -221,6 +221,13 @@ impl Kind {
         TABLE.iter().map(|info| info.kind)
     }
 
+    /// The kinds of a category such as `all`: those of the table, then the discovered ones.
+    #[must_use]
+    pub fn in_category(category: &str) -> Vec<Self> {
+        let own = Self::all().filter(|kind| kind.info().categories.contains(&category));
+        own.chain(custom::in_category(category)).collect()
+    }
+
     /// What is known of the kind by itself.
     #[must_use]
     pub fn info(self) -> &'static KindInfo {

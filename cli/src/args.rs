@@ -34,7 +34,8 @@ pub(crate) use log::LogArgs;
 pub(crate) use node::{CleanArgs, NodeCommand, RemoveNodeArgs};
 pub(crate) use process::{AgentArgs, DevArgs, DnsArgs, ServerArgs};
 pub(crate) use read::{
-    DescribeArgs, EventsArgs, GetArgs, LogsArgs, OutputFormat, VersionArgs, VersionFormat, WaitArgs,
+    DescribeArgs, EventsArgs, ExplainArgs, GetArgs, LogsArgs, OutputFormat, VersionArgs,
+    VersionFormat, WaitArgs,
 };
 pub(crate) use servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, TransferArgs};
 pub(crate) use session::{
@@ -155,6 +156,8 @@ pub(crate) enum Ask {
     Get(GetArgs),
     /// Show all about objects, with their events
     Describe(DescribeArgs),
+    /// Show the fields of a type
+    Explain(ExplainArgs),
     /// Show what containers print
     Logs(LogsArgs),
     /// Run a command in a container

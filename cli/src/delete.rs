@@ -79,7 +79,7 @@ async fn selected(cluster: &Cluster, args: &DeleteArgs) -> Result<Vec<Key>, CliE
         manifests.iter().try_for_each(input::Manifest::named)?;
         return Ok(manifests.into_iter().map(|manifest| manifest.key).collect());
     }
-    let targets = resource::parse(&args.resources)?;
+    let targets = resource::resolve(cluster, &args.resources).await?;
     let mut keys = Vec::new();
     for target in &targets {
         if !target.names.is_empty() {

@@ -22,7 +22,7 @@ use sheet::Sheet;
 
 /// Runs the verb.
 pub(crate) async fn run(cluster: &Cluster, args: &DescribeArgs) -> Result<(), CliError> {
-    let targets = resource::parse(&args.selection.resources)?;
+    let targets = resource::resolve(cluster, &args.selection.resources).await?;
     let labels = args.selection.selector.as_deref();
     let filter = Filter {
         labels,

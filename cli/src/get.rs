@@ -1,6 +1,7 @@
 //! `skiff get`: tables made by the server, or the objects themselves.
 
 mod columns;
+mod go_template;
 mod sort;
 mod watch;
 
@@ -26,7 +27,7 @@ const PAGE: &str = "500";
 
 /// Runs the verb.
 pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliError> {
-    let targets = resource::parse(&args.selection.resources)?;
+    let targets = resource::resolve(cluster, &args.selection.resources).await?;
     let filter = Filter {
         labels: args.selection.selector.as_deref(),
         fields: args.field_selector.as_deref(),
@@ -278,6 +279,7 @@ fn append(merged: &mut Option<Value>, mut table: Value) {
 fn formatted(value: &Value, format: &OutputFormat) -> Result<String, CliError> {
     match format {
         OutputFormat::Yaml => Ok(skiff_api::manifest::to_yaml(value)),
+        OutputFormat::GoTemplate(template) => go_template::render(template, value),
         OutputFormat::JsonPath(template) => Ok(Template::parse(template)?.render(value)),
         OutputFormat::Json | OutputFormat::Columns(_) | OutputFormat::Wide | OutputFormat::Name => {
             Ok(pretty_json(value))

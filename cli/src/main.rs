@@ -20,6 +20,7 @@ mod edit;
 mod encoding;
 mod error;
 mod events;
+mod explain;
 mod expose;
 mod gateway;
 mod get;
@@ -123,6 +124,7 @@ async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
         Ask::Create(args) => create::create(cluster, args).await,
         Ask::Replace(args) => create::replace(cluster, args).await,
         Ask::Get(args) => get::run(cluster, args).await,
+        Ask::Explain(args) => explain::run(cluster, args).await,
         Ask::Describe(args) => describe::run(cluster, args).await,
         Ask::Logs(args) => logs::run(cluster, args).await,
         Ask::Exec(args) => session::exec::run(cluster, &args.to, &args.command).await,

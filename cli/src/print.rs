@@ -197,7 +197,7 @@ mod tests {
             (
                 "get pods -o table",
                 "error: invalid value 'table' for '--output <FORMAT>': no output \
-                format \"table\"; use json, yaml, wide, name, jsonpath=TEMPLATE or \
+                format \"table\"; use json, yaml, wide, name, jsonpath=TEMPLATE, go-template=TEMPLATE or \
                 custom-columns=HEADING:PATH; see --help",
             ),
         ];

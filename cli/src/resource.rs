@@ -7,7 +7,7 @@ use skiff_client::ListOptions;
 
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::json;
+use crate::{discover, json};
 
 /// One kind, and the names of the objects meant; all of them if there is no name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,15 +56,13 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
     };
     let mut targets = Vec::new();
     for word in types.split(',').filter(|word| !word.is_empty()) {
-        let kinds: Vec<Kind> = if word == "all" {
-            Kind::all()
-                .filter(|kind| kind.info().categories.contains(&"all"))
-                .collect()
-        } else {
-            vec![kind(word)?]
-        };
-        if word == "all" && !names.is_empty() {
-            return Err(CliError::Usage("`all` and names do not go together".into()));
+        let mut kinds = Kind::in_category(word);
+        if kinds.is_empty() || Kind::by_alias(word).is_some() {
+            kinds = vec![kind(word)?];
+        } else if !names.is_empty() {
+            return Err(CliError::Usage(format!(
+                "`{word}` and names do not go together"
+            )));
         }
         targets.extend(kinds.into_iter().map(|kind| Target {
             kind,
@@ -72,6 +70,18 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
         }));
     }
     Ok(targets)
+}
+
+/// As [`parse`], and a built-in category such as `all` includes the custom kinds that have joined it.
+pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<Target>, CliError> {
+    let is_built_in = |word| Kind::all().any(|kind| kind.info().categories.contains(&word));
+    if words
+        .first()
+        .is_some_and(|types| types.split(',').any(is_built_in))
+    {
+        discover::ask(cluster).await?;
+    }
+    parse(words)
 }
 
 /// Reads what must name objects, not whole collections.

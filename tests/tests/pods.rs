@@ -177,3 +177,45 @@ fn the_version_names_its_commit() {
         assert_eq!(version["gitTreeState"], "clean");
     }
 }
+
+#[test]
+fn the_command_line_explains_and_finds_built_in_and_custom_kinds() {
+    let cluster = Cluster::server();
+    let version = |name: &str| {
+        json!({"name": name, "served": true, "storage": name == "v1", "schema": {"openAPIV3Schema":
+            {"type": "object", "properties": {"teeth": {"type": "integer", "description": "How many."}}}}})
+    };
+    let definition = json!({"metadata": {"name": "gears.shop.test"}, "spec": {"group": "shop.test",
+        "scope": "Namespaced", "versions": [version("v1"), version("v2")],
+        "names": {"plural": "gears", "kind": "Gear", "categories": ["parts", "all"]}}});
+    let api = cluster.api();
+    api.create(
+        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions",
+        &definition,
+    );
+    let gear = json!({"apiVersion": "shop.test/v1", "kind": "Gear", "metadata": {"name": "g"}, "teeth": 12});
+    api.create("/apis/shop.test/v1/namespaces/default/gears", &gear);
+    let cases = [
+        ("explain pods", "  spec\t<PodSpec>\n"),
+        (
+            "explain po.spec.containers",
+            "FIELD: containers <[]Container>",
+        ),
+        ("explain po.spec.containers", "  name\t<string> -required-"),
+        (
+            "explain deploy.spec.strategy --recursive",
+            "\n    maxSurge\t<IntOrString>",
+        ),
+        ("explain gears", "  teeth\t<integer>\n    How many.\n"),
+        ("get gear g -o go-template={{.teeth}}", "12"),
+        ("get parts -o name", "gear.shop.test/g"),
+        ("get all", "gear.shop.test/g"),
+        ("get api-extensions -o name", "/gears.shop.test"),
+    ];
+    for (line, expected) in cases {
+        let said = cluster.skiff(line).ok();
+        assert_eq!(said.matches(expected).count(), 1, "{line}: {said}");
+    }
+    let said = cluster.skiff("explain pods.spec.nope").refused();
+    assert!(said.contains("field \"nope\" does not exist"), "{said}");
+}

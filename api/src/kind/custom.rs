@@ -145,6 +145,16 @@ pub(super) fn info(kind: Kind) -> &'static KindInfo {
         .expect("a custom kind has words")
 }
 
+/// The discovered kinds of a category, each in the version that was discovered first.
+pub(super) fn in_category(category: &str) -> Vec<Kind> {
+    let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
+    let mut seen = std::collections::BTreeSet::new();
+    let found = kinds.iter().filter(|info| {
+        info.categories.contains(&category) && seen.insert((info.group, info.plural))
+    });
+    found.map(|info| info.kind).collect()
+}
+
 /// Finds a kind that this process knows by discovery, as clients do.
 pub(super) fn discovered(is_it: impl Fn(&KindInfo) -> bool) -> Option<Kind> {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);

@@ -28,7 +28,7 @@ pub(crate) struct GetArgs {
     /// Only objects with these field values: status.phase=Running,spec.nodeName!=n1
     #[arg(long, value_name = "FIELDS")]
     pub field_selector: Option<String>,
-    /// json, yaml, wide, name, jsonpath={.items[*].metadata.name} or custom-columns=NAME:.metadata.name
+    /// json, yaml, wide, name, jsonpath={.items[*].metadata.name}, go-template={{.kind}} or custom-columns=NAME:.metadata.name
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<OutputFormat>,
     /// In the order of a field: .metadata.creationTimestamp
@@ -59,6 +59,7 @@ pub(crate) enum OutputFormat {
     Wide,
     Name,
     JsonPath(String),
+    GoTemplate(String),
     Columns(String),
 }
 
@@ -73,9 +74,10 @@ impl std::str::FromStr for OutputFormat {
             "name" => Ok(Self::Name),
             _ => match text.split_once('=') {
                 Some(("jsonpath", path)) => Ok(Self::JsonPath(path.to_owned())),
+                Some(("go-template", template)) => Ok(Self::GoTemplate(template.to_owned())),
                 Some(("custom-columns", columns)) => Ok(Self::Columns(columns.to_owned())),
                 Some(_) | None => Err(format!(
-                    "no output format {text:?}; use json, yaml, wide, name, jsonpath=TEMPLATE or \
+                    "no output format {text:?}; use json, yaml, wide, name, jsonpath=TEMPLATE, go-template=TEMPLATE or \
                      custom-columns=HEADING:PATH"
                 )),
             },
@@ -91,6 +93,17 @@ pub(crate) struct DescribeArgs {
     /// Of all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
+}
+
+/// `skiff explain`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ExplainArgs {
+    /// A type, and perhaps a path in it: pods.spec.containers
+    #[arg(value_name = "TYPE[.FIELD…]")]
+    pub path: String,
+    /// With the fields of the fields
+    #[arg(long)]
+    pub recursive: bool,
 }
 
 /// `skiff logs`.

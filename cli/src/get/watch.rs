@@ -103,6 +103,7 @@ async fn objects(
                 }
                 OutputFormat::Json
                 | OutputFormat::JsonPath(_)
+                | OutputFormat::GoTemplate(_)
                 | OutputFormat::Columns(_)
                 | OutputFormat::Wide => {
                     print::bytes(formatted(&view.plain(object), format)?.as_bytes())?;
