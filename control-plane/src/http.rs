@@ -80,6 +80,8 @@ pub(crate) use path::leads_into_pod;
 
 /// Large objects that are worked on at once, each on a thread of its own.
 const HEAVY_AT_ONCE: usize = 8;
+/// The same for large objects that webhooks may review. They mostly wait, and take no turn of the others.
+const HEAVY_REVIEWED_AT_ONCE: usize = 32;
 
 /// What the API is made of.
 pub struct Api {
@@ -100,6 +102,8 @@ pub struct Api {
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
     /// Whose turn it is to work on a large object.
     heavy: Semaphore,
+    /// The same for large objects that may wait for webhooks.
+    heavy_reviewed: Semaphore,
     /// How many Events nodes write.
     pace: Pace,
     /// Whose turn it is to give addresses and ports to services.
@@ -119,6 +123,7 @@ impl Api {
             pages: Pages::default(),
             ready: tokio::sync::Mutex::default(),
             heavy: Semaphore::new(HEAVY_AT_ONCE),
+            heavy_reviewed: Semaphore::new(HEAVY_REVIEWED_AT_ONCE),
             pace: Pace::default(),
             services: Arc::default(),
         }
@@ -153,7 +158,7 @@ impl Api {
         }
         let term = call.api.store.term();
         let answered = if is_heavy(&body) {
-            Box::pin(call.api.apart(dispatch(&call, body))).await
+            Box::pin(call.api.apart(&call, dispatch(&call, body))).await
         } else {
             dispatch(&call, body).await
         };
@@ -187,13 +192,18 @@ impl Api {
     }
 
     /// Does work that may take long without holding up the requests that share its thread.
-    async fn apart<T>(&self, work: impl Future<Output = T>) -> T {
+    async fn apart<T>(&self, call: &Call, work: impl Future<Output = T>) -> T {
         let runtime = Handle::current();
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
             return work.await;
         }
+        let turns = if call.may_be_reviewed() {
+            &self.heavy_reviewed
+        } else {
+            &self.heavy
+        };
         // Closed never: it is ours.
-        let _turn = self.heavy.acquire().await;
+        let _turn = turns.acquire().await;
         tokio::task::block_in_place(|| runtime.block_on(work))
     }
 }

@@ -274,6 +274,15 @@ impl Call {
         self.api.webhooks.review(state, attempt)
     }
 
+    /// Whether the rules of a webhook name some write to the request's target.
+    pub(super) fn may_be_reviewed(&self) -> bool {
+        let (state, key) = (self.api.store.state(), self.key().ok());
+        let writes = [Operation::Create, Operation::Update, Operation::Delete];
+        writes
+            .into_iter()
+            .any(|write| self.review(&state, write, key.as_ref(), false).is_some())
+    }
+
     /// The version of a custom kind that the path names.
     pub(super) fn custom(&self) -> Option<&Resource> {
         Some(&self.target.of).filter(|of| of.kind().is_custom())

@@ -3,6 +3,7 @@
 use tokio::sync::Semaphore;
 
 use super::*;
+use crate::http::HEAVY_AT_ONCE;
 
 /// The answers that the webhook `held` may give.
 pub(super) static ANSWERS: Semaphore = Semaphore::const_new(0);
@@ -41,4 +42,29 @@ async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
     ANSWERS.add_permits(1);
     hooked.until(Kind::ReplicaSet, "observedGeneration").await;
     assert_eq!(pods(), 1, "the second pod comes too late");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_writes_that_wait_for_a_webhook_hold_up_no_others() {
+    let hooked = Arc::new(Hooked::new().await);
+    let more = json!({"rules": rules("CREATE", "pods"), "timeoutSeconds": 4});
+    hooked.install("validating", "hang", more).await.is(201);
+    let large = |mut object: Value| {
+        object["metadata"]["annotations"] = json!({"a": "x".repeat(65 << 10)});
+        object
+    };
+    let (began, mut waiting) = (std::time::Instant::now(), tokio::task::JoinSet::new());
+    for _ in 0..HEAVY_AT_ONCE {
+        let hooked = Arc::clone(&hooked);
+        waiting.spawn(async move { hooked.server.post(PODS, large(pod("p"))).await.code });
+    }
+    until_asked(&hooked, HEAVY_AT_ONCE).await;
+    hooked
+        .server
+        .post(CONFIG_MAPS, large(config_map("a")))
+        .await
+        .is(201);
+    let took = began.elapsed();
+    assert_eq!(waiting.join_all().await, [500; HEAVY_AT_ONCE]);
+    assert!(took.as_secs() < 4, "it waited for the webhook's time-out");
 }
