@@ -457,3 +457,21 @@ fn a_reader_who_leaves_ends_it_quietly() {
     let output = child.wait_with_output().unwrap();
     assert_eq!(shown(&output), "");
 }
+
+#[test]
+fn replace_names_no_version_but_that_of_its_file() {
+    let cases = [
+        ("name: web", Value::Null),
+        ("name: web, resourceVersion: '3'", json!("3")),
+    ];
+    for (metadata, expected) in cases {
+        let fake = Fake::start(|_| (200, deployment(json!({}))));
+        skiff_with(
+            &fake,
+            &["replace", "-f", "-"],
+            &DEPLOYMENT.replace("name: web", metadata),
+        );
+        let sent = fake.asked().pop().unwrap().json();
+        assert_eq!(sent["metadata"]["resourceVersion"], expected);
+    }
+}

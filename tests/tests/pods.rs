@@ -21,7 +21,7 @@ fn containers_get_what_their_pods_ask_for() {
     let (pid, ipc) = (is_hosts("pid"), is_hosts("ipc"));
     let security = "securityContext";
     let sysctl = json!({"name": "net/ipv4/ip_unprivileged_port_start", "value": "77"});
-    let cases: [(&str, Value, &str); 10] = [
+    let cases: [(&str, Value, &str); 11] = [
         (
             "hostPID",
             false.into(),
@@ -40,6 +40,11 @@ fn containers_get_what_their_pods_ask_for() {
             &format!("[ ${{$}} != 1 ] && ! {pid}"),
         ),
         (security, json!({"seLinuxOptions": {}}), "true"),
+        (
+            security,
+            json!({"seLinuxOptions": {"user": "system_u", "role": "system_r"}}),
+            "true",
+        ),
         (
             security,
             json!({"seLinuxOptions": {"level": "s0", "type": "spc_t"}}),
@@ -165,6 +170,13 @@ fn replace_and_patch_win_against_controllers() {
         };
         cluster.skiff(&line).ok();
         assert_eq!(replicas(), round, "{line}");
+    }
+    cluster.skiff("scale deploy/web --replicas=0").ok();
+    for flag in ["-w", "--watch=false"] {
+        let said = cluster
+            .skiff(&format!("rollout status {flag} deploy/web"))
+            .ok();
+        assert!(said.contains("successfully rolled out"), "{said}");
     }
 }
 

@@ -187,6 +187,12 @@ fn json_patch_does_what_the_rfc_shows() {
                 {"op": "test", "path": "/c"}]),
             json!({"a": null, "b": null}),
         ),
+        (
+            "in a list as well",
+            json!({"a": [1]}),
+            json!([{"op": "replace", "path": "/a/0"}, {"op": "add", "path": "/a/-"}]),
+            json!({"a": [null, null]}),
+        ),
     ];
     for (name, object, patch, expected) in cases {
         assert_eq!(json_patch(object, patch), Ok(expected), "{name}");

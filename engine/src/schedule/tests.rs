@@ -1,3 +1,5 @@
+mod room;
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skiff_api::{Kind, Millis, Object};
@@ -461,36 +463,4 @@ proptest! {
             prop_assert!(verdicts.iter().all(|verdict| !verdict.unfit.is_empty()), "{pod:?}");
         }
     }
-}
-
-#[test]
-fn nodes_of_one_machine_share_its_ports() {
-    let nodes = "n1 skiff.io/machine=x, n2 skiff.io/machine=x";
-    let cases = [
-        (
-            "a successor waits",
-            "a port=80 on=n1, b port=80",
-            "a→n1 b→?",
-        ),
-        (
-            "two in one batch",
-            "a port=80 of=w, b port=80 of=w",
-            "a→n1 b→?",
-        ),
-        (
-            "an ended pod holds none",
-            "a port=80 on=n2 done, b port=80",
-            "a→n2 b→n1",
-        ),
-    ];
-    for (name, pods, expected) in cases {
-        assert_eq!(placed(&mut state(nodes, pods)), expected, "{name}");
-    }
-    let mut state = state(
-        &format!("{nodes}, n3 skiff.io/machine=y"),
-        "a port=80, b port=80, c port=80",
-    );
-    assert_eq!(placed(&mut state), "a→n1 b→n3 c→?");
-    let last = waiting(&state).next().unwrap().to_value().to_string();
-    assert!(last.contains("3 node(s) didn't have free ports"), "{last}");
 }

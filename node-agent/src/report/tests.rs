@@ -547,6 +547,12 @@ fn a_termination_message_is_what_the_policy_says() {
     let cases = [
         // name, policy, what exists, message
         ("a success may leave one", "File", "sb0 a0=0", json!("done")),
+        (
+            "under either policy",
+            "FallbackToLogsOnError",
+            "sb0 a0=0",
+            json!("done"),
+        ),
         ("a failure may", "File", "sb0 a0=3", json!("done")),
         ("a log is none", "File", "sb0 a1=3", json!(null)),
         (

@@ -70,3 +70,11 @@ fn an_account_that_does_not_exist_is_named() {
                     serviceaccount \"ghost\" not found";
     assert_eq!((refused.code, &*refused.message), (403, expected));
 }
+
+#[test]
+fn the_old_spelling_needs_an_account_as_well() {
+    let mut pod = pod();
+    pod["spec"]["serviceAccount"] = "ghost".into();
+    let refused = create(Kind::Pod, "shop", pod, &request(&shop())).unwrap_err();
+    assert_eq!(refused.code, 403);
+}

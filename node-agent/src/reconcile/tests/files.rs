@@ -69,17 +69,28 @@ async fn a_pod_knows_its_names_and_its_newest_address() {
 
 #[tokio::test(start_paused = true)]
 async fn a_path_without_its_variable_is_a_fault_of_the_container() {
-    let rig = Rig::new(Images::All);
-    let mount = json!({"name": "v", "mountPath": "/v", "subPathExpr": "$(NOPE)"});
-    let container = json!({"name": "a", "image": "shop:1", "volumeMounts": [mount]});
-    let volumes = json!({"volumes": [{"name": "v", "emptyDir": {}}]});
-    rig.apply(with(pod("web", json!([container])), volumes));
-    rig.until_status("web", "Pending", |status| {
-        let waiting = &status["containerStatuses"][0]["state"]["waiting"];
-        waiting["reason"] == "CreateContainerConfigError"
-            && waiting["message"] == "missing value for NOPE"
-    })
-    .await;
+    let cases = [
+        ("$(NOPE)", "missing value for NOPE"),
+        (
+            "$(UP)",
+            "unable to provision SubPath `../x`: must not contain '..'",
+        ),
+        ("$(ROOT)", "error SubPath `/x` must not be an absolute path"),
+    ];
+    let env = json!([{"name": "UP", "value": "../x"}, {"name": "ROOT", "value": "/x"}]);
+    for (path, why) in cases {
+        let rig = Rig::new(Images::All);
+        let mount = json!({"name": "v", "mountPath": "/v", "subPathExpr": path});
+        let container =
+            json!({"name": "a", "env": env, "image": "shop:1", "volumeMounts": [mount]});
+        let volumes = json!({"volumes": [{"name": "v", "emptyDir": {}}]});
+        rig.apply(with(pod("web", json!([container])), volumes));
+        rig.until_status("web", "Pending", |status| {
+            let waiting = &status["containerStatuses"][0]["state"]["waiting"];
+            waiting["reason"] == "CreateContainerConfigError" && waiting["message"] == why
+        })
+        .await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,4 +172,19 @@ async fn a_token_is_renewed_in_place_when_it_is_old_or_the_ca_changes() {
     rig.servers.come_back();
     rig.until("the token is new", || file("token") != second)
         .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn binary_data_makes_files_and_no_variables() {
+    for prefix in ["", "P_"] {
+        let rig = Rig::new(Images::All);
+        let map = json!({"data": {"T": "text"}, "binaryData": {"raw": "/w==", "word": "aGk="}});
+        rig.servers.put("configmaps/shop/bin", map);
+        let from = json!([{"prefix": prefix, "configMapRef": {"name": "bin"}}]);
+        let container = json!({"name": "a", "image": "shop:1", "envFrom": from});
+        let volumes = json!({"volumes": [{"name": "v", "configMap": {"name": "bin"}}]});
+        rig.apply(with(pod("web", json!([container])), volumes));
+        rig.until_status("web", "Running", |_| true).await;
+        assert_eq!(rig.file("web", "volumes/v/word"), "hi");
+    }
 }

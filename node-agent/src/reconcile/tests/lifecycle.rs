@@ -67,3 +67,16 @@ async fn a_redirect_that_is_not_followed_is_a_success_with_a_warning() {
         .await
         .expect("an Event");
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_init_container_that_cannot_start_fails_a_pod_that_never_restarts() {
+    let rig = Rig::new(Images::All);
+    rig.sim
+        .program("init:1", Program::Unstartable("permission denied".into()));
+    let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
+    pod["spec"]["initContainers"] = json!([{"name": "i", "image": "init:1"}]);
+    pod["spec"]["restartPolicy"] = json!("Never");
+    rig.apply(pod);
+    rig.until_status("web", "Failed", |_| true).await;
+    assert_eq!(rig.sim.calls(Step::StartContainer), 1);
+}

@@ -1,0 +1,60 @@
+//! What pods take of a node beside the CPU and memory of their containers.
+
+use super::*;
+
+#[test]
+fn nodes_of_one_machine_share_its_ports() {
+    let nodes = "n1 skiff.io/machine=x, n2 skiff.io/machine=x";
+    let cases = [
+        (
+            "a successor waits",
+            "a port=80 on=n1, b port=80",
+            "a→n1 b→?",
+        ),
+        (
+            "two in one batch",
+            "a port=80 of=w, b port=80 of=w",
+            "a→n1 b→?",
+        ),
+        (
+            "an ended pod holds none",
+            "a port=80 on=n2 done, b port=80",
+            "a→n2 b→n1",
+        ),
+    ];
+    for (name, pods, expected) in cases {
+        assert_eq!(placed(&mut state(nodes, pods)), expected, "{name}");
+    }
+    let mut state = state(
+        &format!("{nodes}, n3 skiff.io/machine=y"),
+        "a port=80, b port=80, c port=80",
+    );
+    assert_eq!(placed(&mut state), "a→n1 b→n3 c→?");
+    let last = waiting(&state).next().unwrap().to_value().to_string();
+    assert!(last.contains("3 node(s) didn't have free ports"), "{last}");
+}
+
+#[test]
+fn a_port_is_taken_at_its_address() {
+    let cases = [
+        ("127.0.0.1", "10.0.0.1", "n1"),
+        ("fd00::1", "fd00::2", "n1"),
+        ("fd00::1", "fd00:0::1", "?"),
+        ("0.0.0.0", "10.0.0.1", "?"),
+        ("fd00::1", "::", "?"),
+    ];
+    for (one, other, node) in cases {
+        let pods = format!("a port=80@{one} on=n1, b port=80@{other}");
+        assert_eq!(
+            placed(&mut state("n1", &pods)),
+            format!("a→n1 b→{node}"),
+            "{pods}"
+        );
+    }
+}
+
+#[test]
+fn overhead_comes_on_top_of_the_containers() {
+    let pods = "a cpu=1 overhead=500m on=n1, b overhead=600m, c cpu=500m";
+    assert_eq!(placed(&mut state("n1 cpu=2", pods)), "a→n1 b→? c→n1");
+}
