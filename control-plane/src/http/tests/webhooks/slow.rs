@@ -22,10 +22,12 @@ async fn reviewed_pods_are_written_at_once_and_only_into_an_open_namespace() {
     let hooked = Hooked::new().await;
     let (server, api) = (&hooked.server, &hooked.server.api);
     let (heard, stop) = (crate::loops::Heard::default(), CancellationToken::new());
+    let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
     tokio::spawn(crate::loops::run(
         api.store.clone(),
         api.hub.clone(),
         heard,
+        pki.unwrap().into(),
         stop,
     ));
     let more = json!({"rules": rules("CREATE", "pods"), "timeoutSeconds": 30});
