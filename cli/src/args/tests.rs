@@ -22,7 +22,7 @@ fn lengths_of_time_are_read() {
         ("-1", Some(7 * 24 * 3600)),
         ("", None),
         ("5", Some(5)),
-        ("5d", None),
+        ("5w", None),
         ("m", None),
         ("1h2", None),
     ];
