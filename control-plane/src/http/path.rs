@@ -235,7 +235,7 @@ mod tests {
                 r#"Review(Subject, "")"#,
             ),
             (
-                "/apis/authentication.k8s.io/v1beta1/selfsubjectreviews",
+                "/apis/authentication.k8s.io/v1beta1/tokenreviews",
                 "nowhere",
             ),
             ("/api", "CoreVersions"),

@@ -315,6 +315,7 @@ impl Guest {
         let tcp = tokio::net::TcpStream::connect(server.address)
             .await
             .unwrap();
+        tcp.set_nodelay(true).unwrap();
         let name = ServerName::from(server.address.ip());
         let connector = tokio_rustls::TlsConnector::from(Arc::new(tls));
         let stream = TokioIo::new(connector.connect(name, tcp).await.unwrap());
