@@ -74,6 +74,7 @@ struct UserEntry {
     #[serde(rename = "tokenFile")]
     token_file: Option<PathBuf>,
     username: Option<String>,
+    r#as: Option<String>,
     exec: Option<Plugin>,
     auth_provider: Option<serde_yaml::Value>,
 }
@@ -209,7 +210,16 @@ impl Named<ClusterEntry> {
 impl Named<UserEntry> {
     fn identity(&self) -> Result<Option<Identity>, ConfigError> {
         let user = &self.entry;
+        let wants_cluster = user
+            .exec
+            .as_ref()
+            .is_some_and(|exec| exec.provide_cluster_info);
         let ways = [
+            (wants_cluster, "a plugin with provideClusterInfo"),
+            (
+                user.r#as.as_ref().is_some_and(|name| !name.is_empty()),
+                "impersonation",
+            ),
             (user.auth_provider.is_some(), "an auth-provider"),
             (user.username.is_some(), "a user name and password"),
         ];

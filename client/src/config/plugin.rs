@@ -18,6 +18,7 @@ pub(super) struct Plugin {
     args: Option<Vec<String>>,
     env: Option<Vec<Variable>>,
     interactive_mode: String,
+    pub(super) provide_cluster_info: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]

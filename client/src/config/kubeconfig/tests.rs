@@ -156,3 +156,21 @@ fn further_servers_stand_in_an_extension() {
         assert_eq!(extended(extensions).unwrap_err().to_string(), expected);
     }
 }
+
+#[test]
+fn settings_of_a_user_that_would_have_no_effect_are_refused() {
+    for user in [
+        "{as: ann}",
+        "{exec: {command: x, provideClusterInfo: true}}",
+    ] {
+        let text = format!("users: [{{name: me, user: {user}}}]");
+        let config = Kubeconfig::parse(&text, Path::new("config")).unwrap();
+        assert!(
+            matches!(
+                config.users[0].identity(),
+                Err(ConfigError::Unsupported { .. })
+            ),
+            "{user}"
+        );
+    }
+}
