@@ -232,7 +232,8 @@ impl Runner {
     }
 }
 
-fn stamper() -> Stamper {
+/// Time and chance for one pass.
+pub(crate) fn stamper() -> Stamper {
     Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random())
 }
 

@@ -139,7 +139,7 @@ impl Record {
         let event = Event {
             kind: "Event",
             api_version: "audit.k8s.io/v1",
-            level,
+            level: level.min(Level::Request),
             stage: "ResponseComplete",
             stage_timestamp: Millis::from(jiff::Timestamp::now()).rfc3339_micro(),
             verb: action.verb,

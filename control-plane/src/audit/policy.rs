@@ -8,7 +8,7 @@ use skiff_engine::rbac::Action;
 
 use crate::auth::Identity;
 
-/// How much of a request is recorded. The two highest levels both add the object as it is admitted.
+/// How much of a request is recorded. `Request` adds the admitted object; `RequestResponse` counts as `Request`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Level {
     None,

@@ -7,8 +7,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use skiff_api::json::{annotation, entries, text};
-use skiff_api::{Key, Kind, Object};
-use skiff_engine::{Draft, Stamper, State, Write};
+use skiff_api::{Key, Kind, Millis, Object};
+use skiff_engine::{Draft, State, Write};
 use skiff_store::Store;
 use skiff_store::watch::{Interest, WatchHub};
 
@@ -80,16 +80,21 @@ fn plan<'a>(
     state: &State,
     authorities: &Authorities,
 ) -> Vec<Write> {
-    let mut stamper = Stamper::new(now(), rand::random());
+    let mut stamper = crate::loops::stamper();
     let writes = objects.filter_map(|object| match object.kind() {
-        Kind::Secret => token_secret(object, state, authorities),
+        Kind::Secret => token_secret(object, state, authorities, stamper.at()),
         _ => signing::plan(object, authorities.signing(), &mut stamper),
     });
     writes.collect()
 }
 
 /// Fills a Secret with a token that lasts as long as it does. It goes with its account.
-fn token_secret(secret: &Object, state: &State, authorities: &Authorities) -> Option<Write> {
+fn token_secret(
+    secret: &Object,
+    state: &State,
+    authorities: &Authorities,
+    now: Millis,
+) -> Option<Write> {
     #[derive(serde::Deserialize)]
     struct Typed<'a> {
         r#type: &'a str,
@@ -111,7 +116,7 @@ fn token_secret(secret: &Object, state: &State, authorities: &Authorities) -> Op
     let account = account?;
     let is_valid = |token: &String| {
         let verified = Jwt::parse(token).and_then(|jwt| account::verify(&jwt, authorities).ok());
-        verified.is_some_and(|credential| credential.check(state, now()).is_ok())
+        verified.is_some_and(|credential| credential.check(state, now).is_ok())
     };
     let kept = STANDARD.decode(text(&draft.value, "/data/token")).ok();
     let kept = kept
@@ -123,7 +128,7 @@ fn token_secret(secret: &Object, state: &State, authorities: &Authorities) -> Op
         audiences: &[account::ISSUER],
         until: None,
     };
-    let token = kept.or_else(|| claims.sign(authorities.signing(), now()))?;
+    let token = kept.or_else(|| claims.sign(authorities.signing(), now))?;
     let ours = [
         ("token", token),
         ("ca.crt", authorities.bundle()),
