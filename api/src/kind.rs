@@ -151,9 +151,9 @@ use Subresource::{
     Resize, Scale, Status, Token,
 };
 
-/// Makes a constant and a row of the table of each kind.
+/// Makes a constant and a row of the table of each kind. The version is `v1` unless the row names one.
 macro_rules! kinds {
-    ($($kind:ident, $since:literal, $group:literal, $plural:literal, $singular:literal, $short:expr, $scope:ident,
+    ($($kind:ident, $since:literal, $group:literal $(/ $version:literal)?, $plural:literal, $singular:literal, $short:expr, $scope:ident,
        $categories:expr, $subresources:expr;)*) => {
         /// The rows, by name.
         #[repr(u16)]
@@ -169,7 +169,7 @@ macro_rules! kinds {
             kind: Kind::$kind,
             since: $since,
             group: $group,
-            version: "v1",
+            version: [$($version,)? "v1"][0],
             name: stringify!($kind),
             plural: $plural,
             singular: $singular,
@@ -193,8 +193,20 @@ kinds! {
     Service, 2, "", "services", "service", ["svc"], Namespaced, ["all"], [Status, Proxy];
     Endpoints, 2, "", "endpoints", "endpoints", ["ep"], Namespaced, [], [];
     LimitRange, 7, "", "limitranges", "limitrange", ["limits"], Namespaced, [], [];
+    ResourceQuota, 8, "", "resourcequotas", "resourcequota", ["quota"], Namespaced, [], [Status];
+    ReplicationController, 8, "", "replicationcontrollers", "replicationcontroller", ["rc"], Namespaced, ["all"],
+        [Status, Scale];
+    PersistentVolume, 8, "", "persistentvolumes", "persistentvolume", ["pv"], Cluster, [], [Status];
+    PersistentVolumeClaim, 8, "", "persistentvolumeclaims", "persistentvolumeclaim", ["pvc"], Namespaced, [], [Status];
+    ControllerRevision, 8, "apps", "controllerrevisions", "controllerrevision", [], Namespaced, [], [];
+    DaemonSet, 8, "apps", "daemonsets", "daemonset", ["ds"], Namespaced, ["all"], [Status];
     Deployment, 1, "apps", "deployments", "deployment", ["deploy"], Namespaced, ["all"], [Status, Scale];
     ReplicaSet, 1, "apps", "replicasets", "replicaset", ["rs"], Namespaced, ["all"], [Status, Scale];
+    StatefulSet, 8, "apps", "statefulsets", "statefulset", ["sts"], Namespaced, ["all"], [Status, Scale];
+    HorizontalPodAutoscaler, 8, "autoscaling" / "v2", "horizontalpodautoscalers", "horizontalpodautoscaler", ["hpa"],
+        Namespaced, ["all"], [Status];
+    CronJob, 8, "batch", "cronjobs", "cronjob", ["cj"], Namespaced, ["all"], [Status];
+    Job, 8, "batch", "jobs", "job", [], Namespaced, ["all"], [Status];
     MutatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "mutatingwebhookconfigurations",
         "mutatingwebhookconfiguration", [], Cluster, ["api-extensions"], [];
     ValidatingWebhookConfiguration, 6, "admissionregistration.k8s.io", "validatingwebhookconfigurations",
@@ -208,11 +220,14 @@ kinds! {
     Ingress, 2, "networking.k8s.io", "ingresses", "ingress", ["ing"], Namespaced, [], [Status];
     IngressClass, 2, "networking.k8s.io", "ingressclasses", "ingressclass", [], Cluster, [], [];
     NetworkPolicy, 2, "networking.k8s.io", "networkpolicies", "networkpolicy", ["netpol"], Namespaced, [], [];
+    PodDisruptionBudget, 8, "policy", "poddisruptionbudgets", "poddisruptionbudget", ["pdb"], Namespaced, [], [Status];
     ClusterRole, 7, "rbac.authorization.k8s.io", "clusterroles", "clusterrole", [], Cluster, [], [];
     ClusterRoleBinding, 7, "rbac.authorization.k8s.io", "clusterrolebindings", "clusterrolebinding", [], Cluster, [], [];
     Role, 7, "rbac.authorization.k8s.io", "roles", "role", [], Namespaced, [], [];
     RoleBinding, 7, "rbac.authorization.k8s.io", "rolebindings", "rolebinding", [], Namespaced, [], [];
     PriorityClass, 5, "scheduling.k8s.io", "priorityclasses", "priorityclass", ["pc"], Cluster, [], [];
+    PodGroup, 8, "scheduling.k8s.io" / "v1beta1", "podgroups", "podgroup", [], Namespaced, [], [Status];
+    StorageClass, 8, "storage.k8s.io", "storageclasses", "storageclass", ["sc"], Cluster, [], [];
 }
 
 impl Kind {

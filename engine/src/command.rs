@@ -7,7 +7,7 @@ use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 /// them. Servers of different versions share a log, so a leader writes nothing that one of the others
 /// does not understand; see [`Write::format`]. Formats 3 and 4 have no new kinds: since 3 servers write
 /// down whose key a node's name belongs to, since 4 they follow a change of the cluster's CA.
-pub const FORMAT: u16 = 7;
+pub const FORMAT: u16 = 8;
 
 /// The format that groups of writes came with.
 const GROUPS_SINCE: u16 = 6;

@@ -7,6 +7,7 @@
 
 pub mod admit;
 mod apply;
+pub mod budget;
 pub mod canary;
 mod command;
 mod defined;
@@ -24,6 +25,7 @@ pub mod proxy;
 pub mod rbac;
 pub mod schedule;
 pub mod service_account;
+mod share;
 mod stamp;
 mod state;
 pub mod webhook;

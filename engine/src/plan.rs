@@ -101,8 +101,8 @@ pub struct Controller {
 
 /// Every controller that needs nothing but the state.
 #[must_use]
-pub fn controllers() -> [Controller; 12] {
-    [
+pub fn controllers() -> Vec<Controller> {
+    vec![
         deployment::CONTROLLER,
         replica_set::CONTROLLER,
         garbage::CONTROLLER,

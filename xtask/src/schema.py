@@ -17,6 +17,10 @@ networking.v1.IngressClass networking.v1.NetworkPolicy policy.v1.Eviction schedu
 authentication.v1.TokenRequest authentication.v1.TokenReview authorization.v1.LocalSubjectAccessReview
 authorization.v1.SubjectAccessReview certificates.v1.CertificateSigningRequest
 rbac.v1.ClusterRole rbac.v1.ClusterRoleBinding rbac.v1.Role rbac.v1.RoleBinding
+apps.v1.ControllerRevision apps.v1.DaemonSet apps.v1.StatefulSet batch.v1.CronJob batch.v1.Job
+core.v1.ReplicationController core.v1.ResourceQuota policy.v1.PodDisruptionBudget scheduling.v1beta1.PodGroup
+core.v1.PersistentVolume core.v1.PersistentVolumeClaim storage.v1.StorageClass
+autoscaling.v1.HorizontalPodAutoscaler autoscaling.v2.HorizontalPodAutoscaler
 """.split()
 
 HEADER = """\

@@ -28,9 +28,8 @@ const VERBS: [&str; 8] = [
     "watch",
 ];
 
-/// Groups without kinds of their own, which clients look for all the same: evictions are only
-/// tried if `policy` is there, and the others answer [`Review`]s.
-const OTHER_GROUPS: [&str; 3] = ["authentication.k8s.io", "authorization.k8s.io", "policy"];
+/// Groups without kinds of their own. They answer [`Review`]s.
+const OTHER_GROUPS: [&str; 2] = ["authentication.k8s.io", "authorization.k8s.io"];
 
 /// The commit of this build; empty for development builds and where nobody knows it.
 const COMMIT: &str = env!("SKIFF_COMMIT");

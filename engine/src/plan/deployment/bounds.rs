@@ -2,6 +2,8 @@
 
 use serde_json::Value;
 
+use crate::share::{Round, scaled};
+
 /// A Deployment's wanted count and what may be missing from it or on top of it meanwhile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
@@ -52,27 +54,6 @@ impl Bounds {
 /// Whether the strategy is `Recreate`.
 pub(super) fn is_recreate(spec: &Value) -> bool {
     spec["strategy"]["type"] == "Recreate"
-}
-
-#[derive(Clone, Copy)]
-enum Round {
-    Up,
-    Down,
-}
-
-/// A count, or a percentage of `whole`; 25 % if nothing is said.
-fn scaled(amount: &Value, whole: i64, round: Round) -> i64 {
-    if let Some(count) = amount.as_i64() {
-        return count.max(0);
-    }
-    let percent = amount
-        .as_str()
-        .and_then(|text| text.strip_suffix('%')?.parse().ok());
-    let product = whole.max(0).saturating_mul(percent.unwrap_or(25).max(0));
-    match round {
-        Round::Up => product.saturating_add(99) / 100,
-        Round::Down => product / 100,
-    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,187 @@
+//! PodDisruptionBudgets: whether a pod may be evicted.
+//!
+//! Pods are counted in the state; a budget's status is only a report. An eviction and a write to its
+//! budget are one group, so of two evictions that were decided on one state, one conflicts.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+)]
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, LabelSelector, Millis, Object, Phase};
+
+use crate::share::{Round, scaled};
+use crate::{Draft, State, Write};
+
+/// One budget with the counts of its pods.
+#[derive(Clone, Debug)]
+pub(crate) struct Budget {
+    object: Object,
+    selector: Option<LabelSelector>,
+    /// `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
+    frees_unhealthy: bool,
+    /// Pods that there should be.
+    pub(crate) expected: i64,
+    /// Pods that are ready and not deleted.
+    pub(crate) healthy: i64,
+    /// Pods that must stay healthy.
+    pub(crate) needed: i64,
+    evicted: Vec<Arc<str>>,
+}
+
+impl Budget {
+    /// Counts the pods of a PodDisruptionBudget.
+    pub(crate) fn read(state: &State, object: &Object) -> Self {
+        let value = object.to_value();
+        let spec = &value["spec"];
+        let selector = selector(spec);
+        let pods: Vec<&Object> = state
+            .list(Kind::Pod, Some(&object.key().namespace))
+            .filter(|pod| selects(selector.as_ref(), pod))
+            .collect();
+        let expected = expected(state, &pods);
+        let needed = match (&spec["minAvailable"], &spec["maxUnavailable"]) {
+            (Value::Null, Value::Null) => 0,
+            (Value::Null, most) => (expected - scaled(most, expected, Round::Up)).max(0),
+            (least, _) => scaled(least, expected, Round::Up),
+        };
+        Self {
+            object: object.clone(),
+            selector,
+            frees_unhealthy: spec["unhealthyPodEvictionPolicy"] == "AlwaysAllow",
+            expected,
+            healthy: pods.iter().map(|pod| i64::from(is_healthy(pod))).sum(),
+            needed,
+            evicted: Vec::new(),
+        }
+    }
+
+    fn allows(&self, pod: &Object) -> bool {
+        if is_healthy(pod) {
+            self.healthy > self.needed
+        } else {
+            self.frees_unhealthy || self.healthy >= self.needed
+        }
+    }
+}
+
+/// The selector in a budget's `spec`. A missing one selects no pod, an empty one all.
+pub(crate) fn selector(spec: &Value) -> Option<LabelSelector> {
+    let selector = spec
+        .get("selector")
+        .filter(|selector| selector.is_object())?;
+    LabelSelector::from_json(selector).ok()
+}
+
+fn selects(selector: Option<&LabelSelector>, pod: &Object) -> bool {
+    selector.is_some_and(|selector| selector.matches(&pod.meta().labels))
+}
+
+fn is_healthy(pod: &Object) -> bool {
+    pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| view.ready)
+}
+
+/// The replicas that the workloads of these pods want. A pod without such a workload counts as one.
+fn expected(state: &State, pods: &[&Object]) -> i64 {
+    let controller = |object: &Object| {
+        let owner = object.meta().controller()?;
+        let key = Key::new(owner.served_kind()?, &object.key().namespace, &owner.name);
+        state
+            .get(&key)
+            .filter(|found| found.meta().uid == owner.uid)
+    };
+    let mut workloads: BTreeMap<&Key, (&Object, i64)> = BTreeMap::new();
+    for pod in pods {
+        let top = controller(pod).map_or(*pod, |set| controller(set).unwrap_or(set));
+        let has_ended = pod.pod().is_some_and(|view| view.phase.is_terminal());
+        workloads.entry(top.key()).or_insert((top, 0)).1 += i64::from(!has_ended);
+    }
+    let wanted = |(workload, pods): (&Object, i64)| {
+        let value = workload.to_value();
+        let daemons = value["status"]["desiredNumberScheduled"].as_i64();
+        value["spec"]["replicas"]
+            .as_i64()
+            .or(daemons)
+            .unwrap_or(pods)
+    };
+    workloads.into_values().map(wanted).sum()
+}
+
+/// A budget that an eviction would break.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("The disruption budget {name} needs {needed} healthy pods and has {healthy} currently")]
+pub struct Exhausted {
+    name: Arc<str>,
+    needed: i64,
+    healthy: i64,
+}
+
+/// The budgets of a state, less the evictions taken so far. A clone can try further ones.
+#[derive(Clone, Debug)]
+pub struct Budgets<'a> {
+    state: &'a State,
+    /// By namespace, read at the first use.
+    read: BTreeMap<Arc<str>, Vec<Budget>>,
+}
+
+impl<'a> Budgets<'a> {
+    /// The budgets of a state, with no eviction taken.
+    #[must_use]
+    pub const fn new(state: &'a State) -> Self {
+        Self {
+            state,
+            read: BTreeMap::new(),
+        }
+    }
+
+    /// Takes the eviction of a pod from every budget that selects it. Only running pods cost something.
+    ///
+    /// # Errors
+    /// [`Exhausted`] if one of them does not allow it; nothing is taken then.
+    pub fn take(&mut self, pod: &Object) -> Result<(), Exhausted> {
+        let phase = pod.pod().map(|view| view.phase).unwrap_or_default();
+        if phase == Phase::Pending || phase.is_terminal() || pod.meta().deletion.is_some() {
+            return Ok(());
+        }
+        let (state, namespace) = (self.state, &pod.key().namespace);
+        let all = self.read.entry(namespace.clone()).or_insert_with(|| {
+            let all = state.list(Kind::PodDisruptionBudget, Some(namespace));
+            all.map(|budget| Budget::read(state, budget)).collect()
+        });
+        let own: Vec<_> = all
+            .iter_mut()
+            .filter(|budget| selects(budget.selector.as_ref(), pod))
+            .collect();
+        if let Some(broken) = own.iter().find(|budget| !budget.allows(pod)) {
+            return Err(Exhausted {
+                name: broken.object.key().name.clone(),
+                needed: broken.needed,
+                healthy: broken.healthy,
+            });
+        }
+        for budget in own {
+            budget.healthy -= i64::from(is_healthy(pod));
+            budget.evicted.push(pod.key().name.clone());
+        }
+        Ok(())
+    }
+
+    /// Groups the write that deletes all pods taken with a write to each of their budgets.
+    #[must_use]
+    pub fn charge(self, deletion: Write, now: Millis) -> Write {
+        let budgets = self.read.into_values().flatten();
+        let entries = budgets
+            .filter(|budget| !budget.evicted.is_empty())
+            .map(|budget| {
+                let mut draft = Draft::of(&budget.object);
+                for pod in &budget.evicted {
+                    draft.value["status"]["disruptedPods"][&**pod] = now.rfc3339().into();
+                }
+                Write::replace(&budget.object, draft.object())
+            });
+        entries.fold(deletion, Write::and)
+    }
+}

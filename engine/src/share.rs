@@ -1,0 +1,25 @@
+//! Fields that hold a count of pods or a percentage of them, as `maxUnavailable` does.
+
+use serde_json::Value;
+
+/// Where a part of a pod goes.
+#[derive(Clone, Copy)]
+pub(crate) enum Round {
+    Up,
+    Down,
+}
+
+/// A count, or a percentage of `whole`; 25 % if nothing is said.
+pub(crate) fn scaled(amount: &Value, whole: i64, round: Round) -> i64 {
+    if let Some(count) = amount.as_i64() {
+        return count.max(0);
+    }
+    let percent = amount
+        .as_str()
+        .and_then(|text| text.strip_suffix('%')?.parse().ok());
+    let product = whole.max(0).saturating_mul(percent.unwrap_or(25).max(0));
+    match round {
+        Round::Up => product.saturating_add(99) / 100,
+        Round::Down => product / 100,
+    }
+}
