@@ -74,7 +74,7 @@ impl<'t> Nodes<'t> {
                 ("retainKeys", _) => retains = true,
                 ("default", text) => default = format!("Some(Name::Borrowed({text:?}))"),
                 ("set" | "map" | "atomic", _) => list = mark,
-                ("replace", _) => {}
+                ("replace", _) => merge = "Merge::Whole".to_owned(),
                 ("merge", "") => merge = "Merge::Items".to_owned(),
                 ("merge", key) => merge = format!("Merge::ByKey(Name::Borrowed({key:?}))"),
                 _ => return Err(format!("an unknown mark: {line}").into()),

@@ -4,6 +4,7 @@
 pub mod canary;
 pub mod definition;
 pub mod duration;
+pub mod fence;
 pub mod gateway;
 pub mod identity;
 pub mod image;

@@ -122,7 +122,7 @@ pub struct Number {
     pub own: u16,
 }
 
-/// What a strategic merge patch does with a list (`x-kubernetes-patch-strategy`).
+/// What a strategic merge patch does with a list or a map (`x-kubernetes-patch-strategy`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Merge {
     /// It takes the place of the old one.
@@ -131,6 +131,8 @@ pub enum Merge {
     Items,
     /// Its items change those with the same value in this field.
     ByKey(Name),
+    /// A map that takes the place of the old one. Other maps are merged.
+    Whole,
 }
 
 include!(concat!(env!("OUT_DIR"), "/schema.rs"));

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use crate::definition::Definition;
 use crate::duration;
+use crate::fence::FENCED;
 use crate::identity::PUBLIC_KEY;
 use crate::key::Uid;
 use crate::kind::Kind;
@@ -155,6 +156,8 @@ pub struct PodView {
     pub ready_since: Option<Millis>,
     /// `status.reason` is [`NODE_LOST`].
     pub lost: bool,
+    /// The annotation [`FENCED`] is true.
+    pub fenced: bool,
     /// For how long it stays on a node whose agent says that it is not ready; `None` for ever.
     pub stays_unready: Option<Duration>,
     /// For how long it stays on a node of which nothing is heard; `None` for ever.
@@ -343,6 +346,9 @@ impl PodView {
             ready: ready.is_some_and(is_true),
             ready_since: ready.and_then(|condition| time(&condition["lastTransitionTime"])),
             lost: text(field(pod, "status", "reason")) == NODE_LOST,
+            fenced: field(pod, "metadata", "annotations")
+                .get(FENCED)
+                .is_some_and(|word| word == "true"),
             stays_unready: patience(&tolerations, NOT_READY),
             stays_unheard: patience(&tolerations, UNREACHABLE),
             requests: Requests::of_pod(&pod["spec"]),

@@ -109,6 +109,9 @@ pub(crate) enum Command {
     /// Answer the names of the cluster on a node; its agent starts this
     #[command(hide = true)]
     Dns(DnsArgs),
+    /// Kill fenced pods whose lease has ended; an agent starts this
+    #[command(hide = true)]
+    Watchdog,
     /// Run the services of a Compose file
     #[command(subcommand)]
     Compose(ComposeCommand),

@@ -11,11 +11,7 @@ const NAME: &str = "skiff-dns";
 
 /// Answers until there is nobody left to answer to, or until it is stopped.
 pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
-    // Out of the agent's session: what ends the agent, or its terminal, does not end names. It fails
-    // where a shell has made it the first of a group, and then there is nothing to leave.
-    rustix::process::setsid().ok();
-    // The agent starts this program by its open file, after which `top` and `ss` would call it `exe`.
-    std::fs::write("/proc/self/comm", NAME).ok();
+    process::detach(NAME);
     process::start_log(&args.log, "info");
     let config = ProcessConfig {
         listen: args.listen,

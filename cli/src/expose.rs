@@ -95,7 +95,7 @@ fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError>
     let refuse = |message: &str| Err(CliError::Usage(message.to_owned()));
     let pointer = if kind == Kind::Pod {
         "/metadata/labels"
-    } else if kind == Kind::Service {
+    } else if matches!(kind, Kind::Service | Kind::ReplicationController) {
         "/spec/selector"
     } else if matches!(kind, Kind::Deployment | Kind::ReplicaSet) {
         if !json::items(exposed, "/spec/selector/matchExpressions").is_empty() {

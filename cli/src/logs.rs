@@ -131,6 +131,10 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
             "{plural} have no logs; name a pod or a workload"
         )));
     };
+    let selector = &match kind {
+        Kind::Service | Kind::ReplicationController => serde_json::json!({"matchLabels": selector}),
+        _ => selector.clone(),
+    };
     let selector = LabelSelector::from_json(selector)
         .map_err(|error| CliError::Usage(format!("the selector cannot be used: {error}")))?;
     let options = ListOptions::labels(selector.to_string());

@@ -65,8 +65,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return print::usage(&error),
     };
-    // A resolver waits most of its life: one thread is enough, and others would cost memory.
-    let mut builder = if matches!(cli.command, Command::Dns(_)) {
+    // These wait most of their lives: one thread is enough, and others would cost memory.
+    let mut builder = if matches!(cli.command, Command::Dns(_) | Command::Watchdog) {
         tokio::runtime::Builder::new_current_thread()
     } else {
         tokio::runtime::Builder::new_multi_thread()
@@ -92,6 +92,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Agent(args) => Box::pin(agent::run(args)).await,
         Command::Dns(args) => dns::run(args).await,
+        Command::Watchdog => process::watchdog().await,
         Command::Compose(verb) => compose::run(connection, &verb).await,
         Command::Cluster(verb) => cluster::run(connection, verb).await,
         Command::Gateway(verb) => gateway::run(connection, verb).await,

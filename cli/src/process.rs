@@ -28,6 +28,24 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
     started.ok();
 }
 
+/// Makes a process that an agent has started one of its own, under this name.
+pub(crate) fn detach(name: &str) {
+    // Out of the agent's session: what ends the agent, or its terminal, does not end it. It fails
+    // where a shell has made it the first of a group, and then there is nothing to leave.
+    rustix::process::setsid().ok();
+    // The agent starts this program by its open file, after which `top` and `ss` would call it `exe`.
+    std::fs::write("/proc/self/comm", name).ok();
+}
+
+/// `skiff watchdog`.
+pub(crate) async fn watchdog() -> Result<(), CliError> {
+    detach("skiff-watchdog");
+    // It must outlive a lack of memory. Only root may ask for that.
+    fs::write("/proc/self/oom_score_adj", "-1000").ok();
+    let watched = skiff_node_agent::fence::watchdog::run(until_stopped()).await;
+    watched.map_err(|source| process("cannot watch fenced pods", source))
+}
+
 /// Waits for Ctrl-C, SIGTERM, or the end of the terminal.
 pub(crate) async fn until_stopped() -> Result<(), CliError> {
     let failed = |source| process("cannot listen for signals", source);

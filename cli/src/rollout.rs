@@ -1,4 +1,4 @@
-//! `skiff rollout …`: following and steering how a Deployment changes.
+//! `skiff rollout …`: following and steering how a Deployment, a StatefulSet or a DaemonSet changes.
 
 pub(crate) mod blocking;
 mod history;
@@ -62,6 +62,7 @@ impl Turn {
                 let annotations = json!({"kubectl.kubernetes.io/restartedAt": now});
                 Ok(json!({"spec": {"template": {"metadata": {"annotations": annotations}}}}))
             }
+            Self::Pause if deployment["kind"] != "Deployment" => Err("pausing is not supported"),
             Self::Pause if paused => Err("is already paused"),
             Self::Pause => Ok(json!({"spec": {"paused": true}})),
             Self::Resume if !paused => Err("is not paused"),
@@ -71,12 +72,16 @@ impl Turn {
 }
 
 async fn change(cluster: &Cluster, words: &[String], turn: Turn) -> Result<(), CliError> {
-    for key in deployments(cluster, words)? {
+    for key in workloads(cluster, words)? {
         let name = resource::display(key.kind, &key.name);
         let deployment: Value = cluster.client.get(&key).await?;
-        let patch = turn
-            .patch(&deployment)
-            .map_err(|why| CliError::Usage(format!("deployments.apps {:?} {why}", key.name)))?;
+        let patch = turn.patch(&deployment).map_err(|why| {
+            CliError::Usage(format!(
+                "{} {:?} {why}",
+                key.kind.info().qualified(),
+                key.name
+            ))
+        })?;
         let options = WriteOptions::by(MANAGER);
         let _: Value = cluster
             .client
@@ -87,11 +92,14 @@ async fn change(cluster: &Cluster, words: &[String], turn: Turn) -> Result<(), C
     Ok(())
 }
 
-/// The Deployments that are named; other kinds have no rollouts here.
-fn deployments(cluster: &Cluster, words: &[String]) -> Result<Vec<Key>, CliError> {
+/// The workloads that are named; other kinds have no rollouts here.
+fn workloads(cluster: &Cluster, words: &[String]) -> Result<Vec<Key>, CliError> {
     let mut keys = Vec::new();
     for target in resource::parse_named(words)? {
-        if target.kind != Kind::Deployment {
+        if !matches!(
+            target.kind,
+            Kind::Deployment | Kind::StatefulSet | Kind::DaemonSet
+        ) {
             let plural = target.kind.info().plural;
             return Err(CliError::Usage(format!(
                 "{plural} have no rollouts; name a deployment: deployment/NAME"

@@ -58,7 +58,13 @@ struct Image<'a> {
 fn pod_spec(kind: Kind) -> Result<&'static str, CliError> {
     match kind {
         Kind::Pod => Ok("/spec"),
-        Kind::Deployment | Kind::ReplicaSet => Ok("/spec/template/spec"),
+        Kind::CronJob => Ok("/spec/jobTemplate/spec/template/spec"),
+        Kind::Deployment
+        | Kind::ReplicaSet
+        | Kind::ReplicationController
+        | Kind::StatefulSet
+        | Kind::DaemonSet
+        | Kind::Job => Ok("/spec/template/spec"),
         _ => Err(CliError::Usage(format!(
             "{} have no images",
             kind.info().plural

@@ -37,27 +37,33 @@ async fn answer(Shared(store): Shared<Store>, RawQuery(query): RawQuery) -> Resp
     }
 }
 
-/// Those of some images that pods are or were made of: a Deployment keeps its earlier templates in its
-/// ReplicaSets.
+/// Those of some images that pods are or were made of: earlier templates are in ReplicaSets and
+/// ControllerRevisions.
 fn needed<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    let workloads = [Kind::Deployment, Kind::ReplicaSet].into_iter();
-    let workloads = workloads.flat_map(|kind| state.list(kind, None));
-    let images: BTreeSet<String> = workloads
-        .flat_map(|workload| images(&workload.to_value()))
-        .collect();
+    let mut images = BTreeSet::new();
+    for kind in Kind::all().filter(|kind| *kind != Kind::Pod) {
+        let Some(template) = skiff_engine::kinds::pod_template(kind) else {
+            continue;
+        };
+        images.extend(
+            state
+                .list(kind, None)
+                .flat_map(|workload| images_of(&workload.to_value(), template)),
+        );
+    }
     let is_needed = |name: &&str| images.contains(&ImageName::parse(name).canonical());
     names.filter(is_needed).collect()
 }
 
 /// The images of a workload's template, by their canonical names.
-fn images(workload: &Value) -> Vec<String> {
+fn images_of(workload: &Value, template: &str) -> Vec<String> {
     let lists = [
         ("initContainers", "/image"),
         ("containers", "/image"),
         ("volumes", "/image/reference"),
     ];
     let images = lists.into_iter().flat_map(|(list, image)| {
-        let path = format!("/spec/template/spec/{list}");
+        let path = format!("{template}/spec/{list}");
         let items = workload.pointer(&path).and_then(Value::as_array);
         let items = items.into_iter().flatten();
         items.filter_map(move |item| item.pointer(image)?.as_str())

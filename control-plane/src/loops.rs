@@ -27,6 +27,7 @@ use crate::pki::Pki;
 use crate::webhooks::Webhooks;
 
 mod canary;
+mod fencing;
 mod health;
 mod ingresses;
 mod keys;
@@ -122,10 +123,11 @@ fn start(
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
     }
-    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; 7] = [
+    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; _] = [
         Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
+        Box::pin(fencing::run(store.clone(), heard.nodes.clone())),
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
         Box::pin(canary::run(store.clone(), heard.canaries.clone())),
         Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
@@ -204,9 +206,6 @@ impl Runner {
         };
         let state = self.store.state();
         let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper());
-        for (key, delay) in pass.again.drain(..) {
-            self.queue.add_in(key, delay);
-        }
         for (set, writes) in
             pass.take_plans(|write| reviews::is_reviewed(&self.webhooks, &state, write))
         {
@@ -219,6 +218,10 @@ impl Runner {
                 set,
             };
             self.reviews.spawn(pending.finish(writes));
+        }
+        pass.charge(&state, &mut stamper());
+        for (key, delay) in pass.again.drain(..) {
+            self.queue.add_in(key, delay);
         }
         let writes = std::mem::take(&mut pass.writes);
         if writes.is_empty() {

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use serde::Deserialize;
+use skiff_api::fence::Grant;
 use skiff_api::identity::Refusal;
 use skiff_api::{Key, Kind, Millis, Object, Revision};
 use skiff_engine::State;
@@ -63,6 +64,8 @@ struct Agent {
     id: String,
     heard: Instant,
     heard_at: Millis,
+    /// When it sent its last heartbeat, on its own clock.
+    sent: Option<Duration>,
     /// Up to which revision its packet rules follow the endpoints, if it ever said so: what it put
     /// into effect stays there when its agent starts anew and has yet to find out.
     applied: Option<Revision>,
@@ -116,6 +119,7 @@ pub enum TunnelError {
 struct Heartbeat {
     agent_id: String,
     applied: Option<u64>,
+    sent_millis: Option<u64>,
 }
 
 impl Default for Nodes {
@@ -245,6 +249,7 @@ impl Nodes {
         let agent = Agent {
             applied,
             id: beat.agent_id,
+            sent: beat.sent_millis.map(Duration::from_millis),
             heard: Instant::now(),
             heard_at: jiff::Timestamp::now().into(),
             connection,
@@ -277,6 +282,23 @@ impl Nodes {
             .map(|(node, agent)| (node.clone(), agent.heard.duration_since(started)));
         let mut attention = self.attention();
         attention.heartbeats(started.elapsed(), heard)
+    }
+
+    /// When each node sent its last heartbeat, on its own clock.
+    pub(crate) fn sent(&self) -> BTreeMap<String, Duration> {
+        self.lock()
+            .iter()
+            .filter_map(|(node, agent)| Some((node.clone(), agent.sent?)))
+            .collect()
+    }
+
+    /// Answers a heartbeat. An answer that is lost is made up for by the next one.
+    pub(crate) fn grant(&self, node: &str, grant: &Grant) {
+        if let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) {
+            let pods: Vec<&str> = grant.pods.iter().map(|uid| uid.as_str()).collect();
+            let path = format!("lease/{}/{}", grant.sent.as_millis(), pods.join("/"));
+            tokio::spawn(async move { tell(&sender, &path).await });
+        }
     }
 
     /// Notices when this server was paused, for as long as it is polled: also while it leads

@@ -151,6 +151,8 @@ pub fn create(
     errors.into_result(kind, &name)?;
     if kind == Kind::Pod {
         limits::admit(request.state, namespace, &name, &value)?;
+    } else if kind == Kind::PersistentVolumeClaim {
+        limits::admit_claim(request.state, namespace, &name, &value)?;
     }
     let object = finish_within(OBJECT_MAX, kind, None, value, owners)?;
     security::admit_pod(request.state, None, &object)?;
@@ -189,6 +191,10 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     security::validate_labels(kind, Some(&before), &at, &mut errors);
     errors.into_result(kind, &old.key().name)?;
+    let size = "/spec/resources";
+    if kind == Kind::PersistentVolumeClaim && before.pointer(size) != value.pointer(size) {
+        limits::admit_claim(request.state, &old.key().namespace, &old.key().name, &value)?;
+    }
     metadata::count_generation(&of, old, &before, &mut value);
     let object = finish_within(OBJECT_MAX, kind, Some(old), value, owners)?;
     security::admit_pod(request.state, Some(old), &object)?;

@@ -185,3 +185,44 @@ impl<'a> Budgets<'a> {
         entries.fold(deletion, Write::and)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Command;
+    use crate::plan::world::with;
+
+    #[test]
+    fn evictions_that_race_take_no_more_than_the_budget_has() {
+        let rows = [
+            (json!({"minAvailable": 4}), 1),
+            (json!({"minAvailable": "50%"}), 2),
+            (json!({"maxUnavailable": "50%"}), 3),
+            (json!({"maxUnavailable": 0}), 0),
+            (json!({"maxUnavailable": 0, "selector": null}), 5),
+        ];
+        for (spec, allowed) in rows {
+            let (mut world, _) = with(Kind::PodDisruptionBudget, spec.clone());
+            world
+                .admit(Kind::Deployment, json!({"replicas": 5}))
+                .unwrap();
+            world.obey();
+            for _ in 0..5 {
+                let evict = |pod: &Object| {
+                    let mut budgets = Budgets::new(&world.state);
+                    budgets.take(pod).ok()?;
+                    Some(budgets.charge(Write::remove(pod), world.now))
+                };
+                let writes = world.active().iter().filter_map(evict).collect();
+                world.state.apply(&Command {
+                    term: 1,
+                    at: world.now,
+                    writes,
+                });
+            }
+            assert_eq!(world.active().len(), 5 - allowed, "{spec}");
+        }
+    }
+}

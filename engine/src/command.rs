@@ -112,6 +112,15 @@ impl Write {
         Self::Group(Box::new(group))
     }
 
+    /// The puts and deletes that it consists of.
+    pub fn parts(&self) -> impl Iterator<Item = &Self> {
+        let (first, rest) = match self {
+            Self::Group(group) => (&group.first, group.rest.as_slice()),
+            Self::Put { .. } | Self::Delete { .. } => (self, &[][..]),
+        };
+        std::iter::once(first).chain(rest)
+    }
+
     fn into_group(self) -> Group {
         match self {
             Self::Group(group) => *group,

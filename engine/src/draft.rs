@@ -73,6 +73,27 @@ impl Draft {
         self
     }
 
+    /// Takes over spec, labels, annotations and finalizers of a template.
+    #[must_use]
+    pub fn with_template(mut self, template: &Value) -> Self {
+        for field in ["labels", "annotations", "finalizers"] {
+            if let Some(value) = template["metadata"]
+                .get(field)
+                .filter(|value| !value.is_null())
+            {
+                self.value["metadata"][field] = value.clone();
+            }
+        }
+        self.with("spec", template["spec"].clone())
+    }
+
+    /// Sets a label.
+    #[must_use]
+    pub fn with_label(mut self, key: &str, text: &str) -> Self {
+        self.value["metadata"]["labels"][key] = text.into();
+        self
+    }
+
     /// Makes `owner` the controller of this object, beside the owners that it has.
     #[must_use]
     pub fn owned_by(mut self, owner: &Object) -> Self {

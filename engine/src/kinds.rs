@@ -4,9 +4,13 @@
 mod address;
 mod age;
 mod balancer;
+mod budget;
 mod column;
 mod config_map;
+mod controller_revision;
+mod cron_job;
 pub(crate) mod custom;
+mod daemon_set;
 mod data;
 mod definition;
 mod deployment;
@@ -15,6 +19,7 @@ mod endpoints;
 mod event;
 mod ingress;
 mod ingress_class;
+mod job;
 mod lease;
 mod limit_range;
 mod namespace;
@@ -24,12 +29,14 @@ mod pod;
 mod port;
 mod priority_class;
 mod replica_set;
+mod resource_quota;
 mod role;
 mod role_binding;
 mod secret;
 mod service;
 mod service_account;
 mod signing_request;
+mod stateful_set;
 mod warnings;
 mod webhooks;
 mod workload;
@@ -51,6 +58,8 @@ pub use warnings::warnings;
 
 pub(crate) use definition::CLEANUP;
 pub(crate) use pod::{limits, validate_additions, validate_resize};
+pub(crate) use stateful_set::mount_claims;
+pub(crate) use workload::{AUTO_ROLLBACK, RELOAD, is_template, pod_selector};
 
 use column::{AGE, Column, NAME};
 use warnings::Warnings;
@@ -124,6 +133,14 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::LimitRange => &limit_range::RULES,
         Kind::Deployment => &deployment::RULES,
         Kind::ReplicaSet => &replica_set::RULES,
+        Kind::ReplicationController => &replica_set::CONTROLLER_RULES,
+        Kind::StatefulSet => &stateful_set::RULES,
+        Kind::DaemonSet => &daemon_set::RULES,
+        Kind::ControllerRevision => &controller_revision::RULES,
+        Kind::Job => &job::RULES,
+        Kind::CronJob => &cron_job::RULES,
+        Kind::PodDisruptionBudget => &budget::RULES,
+        Kind::ResourceQuota => &resource_quota::RULES,
         Kind::Lease => &lease::RULES,
         Kind::Role | Kind::ClusterRole => &role::RULES,
         Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
@@ -140,6 +157,12 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         kind if kind.is_custom() => &custom::RULES,
         _ => &PLAIN,
     }
+}
+
+/// Where objects of a kind have their pod template, as a JSON pointer; the empty one for a pod.
+#[must_use]
+pub fn pod_template(kind: Kind) -> Option<&'static str> {
+    rules(kind).pod
 }
 
 /// The headings of what `kubectl get` prints of a kind.

@@ -14,20 +14,28 @@ mod canary;
 mod certificates;
 mod claim;
 pub(crate) mod condition;
+mod cron_job;
+mod daemon_set;
 mod definition;
 pub(crate) mod deletion;
 mod deployment;
+mod disruption;
 mod endpoint_mirror;
 mod endpoint_slice;
 mod endpoints;
 mod events;
+mod fencing;
 mod garbage;
 mod ingress_status;
+mod job;
 mod namespace;
 mod node_cidr;
 mod node_health;
 mod pod_gc;
 mod replica_set;
+mod resource_quota;
+mod stateful_set;
+mod workload;
 #[cfg(test)]
 pub(crate) mod world;
 
@@ -35,9 +43,11 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
+pub use self::deletion::disrupted;
+pub use self::fencing::{Fencing, Grantor};
 pub use self::ingress_status::{Reached, ingress_statuses};
 pub use self::node_health::{Heartbeats, SILENT_AFTER, node_health};
-pub use self::replica_set::{is_claimed_by, replica_set};
+pub use self::workload::{is_claimed_by, workload};
 
 use crate::apply::Change;
 use crate::command::Write;
@@ -105,6 +115,12 @@ pub fn controllers() -> Vec<Controller> {
     vec![
         deployment::CONTROLLER,
         replica_set::CONTROLLER,
+        stateful_set::CONTROLLER,
+        daemon_set::CONTROLLER,
+        job::CONTROLLER,
+        cron_job::CONTROLLER,
+        disruption::CONTROLLER,
+        resource_quota::CONTROLLER,
         garbage::CONTROLLER,
         namespace::CONTROLLER,
         definition::CONTROLLER,
@@ -135,6 +151,23 @@ fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
 fn controllers_of(change: &Change, kind: Kind) -> impl Iterator<Item = Key> {
     let sides = [&change.was, &change.now].into_iter().flatten();
     sides.filter_map(move |object| controller_key(object, kind))
+}
+
+/// The objects of a kind that name an owner of their own namespace.
+fn dependents<'a>(
+    state: &'a State,
+    owner: &'a Object,
+    kind: Kind,
+) -> impl Iterator<Item = &'a Object> {
+    let owned = state.owned_by(&owner.meta().uid);
+    owned.filter(move |object| {
+        object.kind() == kind && object.key().namespace == owner.key().namespace
+    })
+}
+
+/// Whether a text is anywhere in an object: a filter that spares parsing most objects.
+fn mentions(object: &Object, text: &str) -> bool {
+    std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
 }
 
 /// Whether new objects may be made in a namespace.

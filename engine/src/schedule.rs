@@ -12,6 +12,7 @@
 mod affinity;
 mod choose;
 mod cluster;
+pub(crate) mod daemon;
 mod demand;
 mod filter;
 mod offer;

@@ -23,6 +23,8 @@ pub struct State {
     placed: OrdSet<(Arc<str>, Key)>,
     /// The configurations of admission webhooks: every write asks for them.
     webhooks: OrdSet<Key>,
+    /// The pods that run under a lease.
+    fenced: OrdSet<Key>,
     policy: Arc<Policy>,
 }
 
@@ -143,6 +145,11 @@ impl State {
             .filter_map(|(_, key)| self.objects.get(key))
     }
 
+    /// The pods that run under a lease.
+    pub fn fenced_pods(&self) -> impl Iterator<Item = &Object> {
+        self.fenced.iter().filter_map(|key| self.objects.get(key))
+    }
+
     /// The configurations of admission webhooks: mutating ones first, then by name.
     pub(crate) fn webhook_configurations(&self) -> impl Iterator<Item = &Object> {
         self.webhooks.iter().filter_map(|key| self.objects.get(key))
@@ -172,6 +179,9 @@ impl State {
         if let Some(place) = placement(&object) {
             self.placed.insert(place);
         }
+        if object.pod().is_some_and(|view| view.fenced) {
+            self.fenced.insert(object.key().clone());
+        }
         if let View::Webhooks(_) = object.view() {
             self.webhooks.insert(object.key().clone());
         }
@@ -194,6 +204,7 @@ impl State {
         }
         if let Some(place) = placement(object) {
             self.placed.remove(&place);
+            self.fenced.remove(object.key());
         }
         if let View::Webhooks(_) = object.view() {
             self.webhooks.remove(object.key());
@@ -204,10 +215,13 @@ impl State {
     }
 }
 
-/// The uids under which an object is indexed. Only pods and ReplicaSets are ever adopted.
+/// The uids under which an object is indexed. Only pods, ReplicaSets and ControllerRevisions are ever adopted.
 fn owners(object: &Object) -> Vec<Uid> {
     let meta = object.meta();
-    let adoptable = matches!(object.kind(), Kind::Pod | Kind::ReplicaSet);
+    let adoptable = matches!(
+        object.kind(),
+        Kind::Pod | Kind::ReplicaSet | Kind::ControllerRevision
+    );
     let orphan = (adoptable && meta.controller().is_none()).then(Uid::default);
     let owners = meta.owners.iter().map(|owner| owner.uid.clone());
     owners.chain(orphan).collect()

@@ -156,6 +156,7 @@ pub async fn run(
     let gateway = gateway.map(|opened| gateway::start(opened, client.clone(), catalog.clone()));
     let mut agent = Agent {
         process: format!("{:032x}", rand::random::<u128>()),
+        fence: Arc::new(crate::fence::Fence::take_over(&config).await),
         config,
         runtime,
         client,

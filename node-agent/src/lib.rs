@@ -33,6 +33,7 @@ pub mod env;
 pub mod events;
 #[cfg(test)]
 mod fake;
+pub mod fence;
 pub mod fields;
 pub mod handler;
 pub mod hosts;

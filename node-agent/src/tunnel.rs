@@ -61,6 +61,8 @@ const FRAME_MAX: u32 = 64 << 10;
 
 /// What the requests are answered from.
 pub struct Tunnel {
+    /// Where leases go.
+    pub fence: Arc<crate::fence::Fence>,
     /// The id of this process: it tells the agent from another one with the same key.
     pub agent_id: String,
     /// Who the agent is; renewed while it runs.

@@ -87,6 +87,8 @@ pub struct Tools {
     pub network: watch::Receiver<NetworkState>,
     /// Has pods under their network policies before they start.
     pub isolation: Isolation,
+    /// The leases of fenced pods.
+    pub fence: Arc<crate::fence::Fence>,
 }
 
 /// Why a step was not done.

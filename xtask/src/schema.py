@@ -32,7 +32,7 @@ HEADER = """\
 # TYPE: [TYPE] is a list, {{TYPE}} a map with the user's own keys.
 # NUMBER: the field's in protobuf; 2.1 is field 1 of a message that only protobuf has, field 2; 0 is none.
 # MARK: required; pointer (zero means something else than nothing); default=TEXT; for lists set or map=KEY,…,
-# else atomic; for maps atomic; for strategic merge patches merge, merge=KEY, retainKeys."""
+# else atomic; for maps atomic; for strategic merge patches merge, merge=KEY, replace, retainKeys."""
 
 SCALARS = {"string": "string", "bool": "boolean", "int32": "int32", "int64": "int64", "float64": "double"}
 # What is spelled differently in JSON than its Go type suggests.

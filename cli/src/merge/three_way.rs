@@ -49,7 +49,9 @@ fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fi
     for (key, wanted) in *modified {
         let (field, of) = of.below(key);
         match (wanted, current.get(key)) {
-            (Value::Object(wanted), Some(Value::Object(current))) => {
+            (Value::Object(wanted), Some(Value::Object(current)))
+                if field.is_none_or(|field| field.merge != Merge::Whole) =>
+            {
                 let none = Fields::new();
                 let original = original.get(key).and_then(Value::as_object);
                 let versions = Versions {
@@ -104,7 +106,7 @@ fn change_list(
     };
     let identity = match &field.merge {
         Merge::ByKey(key) => Identity(Some(key)),
-        Merge::Items | Merge::Replace => Identity(None),
+        Merge::Items | Merge::Replace | Merge::Whole => Identity(None),
     };
     let lists = [versions.original, versions.modified, versions.current];
     if !lists.into_iter().all(|items| identity.tells_apart(items)) {

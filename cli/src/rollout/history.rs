@@ -1,4 +1,4 @@
-//! `skiff rollout history` and `undo`: the revisions that a Deployment's ReplicaSets keep.
+//! `skiff rollout history` and `undo`: the revisions that a workload's ReplicaSets or ControllerRevisions keep.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use skiff_api::{Key, Kind, LabelSelector};
 use skiff_client::{ListOptions, Patch, WriteOptions};
 
-use super::{MANAGER, deployments};
+use super::{MANAGER, workloads};
 use crate::args::UndoArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
@@ -20,7 +20,9 @@ pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
 /// What a Deployment keeps of its annotations when it goes back: they are no revision's.
-const OWN: [&str; 6] = [
+const OWN: [&str; 8] = [
+    "skiff.io/rolled-out",
+    "skiff.io/restored-as",
     "kubectl.kubernetes.io/last-applied-configuration",
     "deprecated.deployment.rollback.to",
     REVISION,
@@ -33,9 +35,9 @@ const OWN: [&str; 6] = [
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub(super) async fn show(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliError> {
-    for key in deployments(cluster, &args.target.resources)? {
-        let deployment: Value = cluster.client.get(&key).await?;
-        let revisions = revisions(cluster, &deployment).await?;
+    for key in workloads(cluster, &args.target.resources)? {
+        let workload: Value = cluster.client.get(&key).await?;
+        let revisions = revisions(cluster, &workload).await?;
         let name = resource::display(key.kind, &key.name);
         if let Some(number) = args.to_revision {
             let set = find(&revisions, number)?;
@@ -58,7 +60,7 @@ pub(super) async fn show(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliEr
 }
 
 pub(super) async fn undo(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliError> {
-    for key in deployments(cluster, &args.target.resources)? {
+    for key in workloads(cluster, &args.target.resources)? {
         undo_one(
             cluster,
             &key,
@@ -70,27 +72,28 @@ pub(super) async fn undo(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliEr
 }
 
 async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), CliError> {
-    let deployment: Value = cluster.client.get(key).await?;
+    let workload: Value = cluster.client.get(key).await?;
     let name = resource::display(key.kind, &key.name);
-    if json::flag(&deployment, "/spec/paused") {
+    if json::flag(&workload, "/spec/paused") {
         return Err(CliError::Usage(format!(
             "you cannot rollback a paused deployment; resume it first with \
              'skiff rollout resume {name}' and try again"
         )));
     }
-    let revisions = revisions(cluster, &deployment).await?;
+    let revisions = revisions(cluster, &workload).await?;
     let set = match to {
         Some(number) => find(&revisions, number)?,
         None => revisions.values().rev().nth(1).ok_or_else(|| {
             CliError::Usage(format!(
-                "no rollout history found for deployment {:?}",
+                "no rollout history found for {} {:?}",
+                key.kind.info().singular,
                 key.name
             ))
         })?,
     };
     let template = template(set);
-    if deployment.pointer("/spec/template") == Some(&template) {
-        let current = json::annotation(set, REVISION);
+    if workload.pointer("/spec/template") == Some(&template) {
+        let current = number(set).unwrap_or_default();
         return print::line(&format!(
             "{name} skipped rollback (current template already matches revision {current})"
         ));
@@ -98,7 +101,7 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
     // Both are replaced as a whole: a merge would keep what the revision did not have.
     let patch = json!([
         {"op": "replace", "path": "/spec/template", "value": template},
-        {"op": "add", "path": "/metadata/annotations", "value": annotations(&deployment, set)},
+        {"op": "add", "path": "/metadata/annotations", "value": annotations(&workload, set)},
     ]);
     let options = WriteOptions::by(MANAGER);
     let _: Value = cluster
@@ -108,27 +111,33 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
     print::line(&format!("{name} rolled back"))
 }
 
-/// The ReplicaSets of a Deployment by revision.
-async fn revisions(
-    cluster: &Cluster,
-    deployment: &Value,
-) -> Result<BTreeMap<u64, Value>, CliError> {
-    let selector = deployment.pointer("/spec/selector").unwrap_or(&Value::Null);
+fn number(revision: &Value) -> Option<u64> {
+    revision["revision"]
+        .as_u64()
+        .or_else(|| json::annotation(revision, REVISION).parse().ok())
+}
+
+/// The revisions of a workload by number.
+async fn revisions(cluster: &Cluster, workload: &Value) -> Result<BTreeMap<u64, Value>, CliError> {
+    let selector = workload.pointer("/spec/selector").unwrap_or(&Value::Null);
     let selector = LabelSelector::from_json(selector)
         .map_err(|error| CliError::Usage(format!("the deployment's selector: {error}")))?;
     let options = ListOptions::labels(selector.to_string());
-    let namespace = Some(json::namespace(deployment));
+    let namespace = Some(json::namespace(workload));
+    let kind = if workload["kind"] == "Deployment" {
+        Kind::ReplicaSet
+    } else {
+        Kind::ControllerRevision
+    };
     let sets = cluster
         .client
-        .list::<Value>(Kind::ReplicaSet, namespace, &options)
+        .list::<Value>(kind, namespace, &options)
         .await?;
     let owned = sets
         .items
         .into_iter()
-        .filter(|set| json::controls(deployment, set));
-    Ok(owned
-        .filter_map(|set| Some((json::annotation(&set, REVISION).parse().ok()?, set)))
-        .collect())
+        .filter(|set| json::controls(workload, set));
+    Ok(owned.filter_map(|set| Some((number(&set)?, set))).collect())
 }
 
 fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliError> {
@@ -146,18 +155,22 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
 }
 
 /// The annotations of a Deployment that goes back to a ReplicaSet: why it was made is told again.
-fn annotations(deployment: &Value, set: &Value) -> Map<String, Value> {
+fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
     const ANNOTATIONS: &str = "/metadata/annotations";
-    let own = json::entries(deployment, ANNOTATIONS).filter(|(key, _)| OWN.contains(key));
+    let own = json::entries(workload, ANNOTATIONS)
+        .filter(|(key, _)| OWN.contains(key) || set["kind"] != "ReplicaSet");
     let inherited = json::entries(set, ANNOTATIONS).filter(|(key, _)| !OWN.contains(key));
     own.chain(inherited)
         .map(|(key, value)| (key.to_owned(), value.clone()))
         .collect()
 }
 
-/// A ReplicaSet's pod template as the Deployment had it.
+/// A revision's pod template as the workload had it.
 fn template(set: &Value) -> Value {
-    let mut template = set.pointer("/spec/template").cloned().unwrap_or_default();
+    let mut template = json::at(set.get("data").unwrap_or(set), "/spec/template").clone();
+    template
+        .as_object_mut()
+        .and_then(|fields| fields.remove("$patch"));
     if let Some(labels) = template
         .pointer_mut("/metadata/labels")
         .and_then(Value::as_object_mut)

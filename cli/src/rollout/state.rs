@@ -20,31 +20,49 @@ pub(crate) enum State {
 pub(crate) fn judge(kind: Kind, object: &Value) -> State {
     match kind {
         Kind::Deployment => deployment(object),
-        Kind::ReplicaSet => replica_set(object),
+        Kind::ReplicaSet | Kind::ReplicationController => replica_set(kind, object),
+        Kind::StatefulSet => rolling(
+            kind,
+            object,
+            [
+                "/spec/replicas",
+                "/status/updatedReplicas",
+                "/status/availableReplicas",
+            ],
+        ),
+        Kind::DaemonSet => rolling(
+            kind,
+            object,
+            [
+                "/status/desiredNumberScheduled",
+                "/status/updatedNumberScheduled",
+                "/status/numberAvailable",
+            ],
+        ),
+        Kind::Job => job(object),
         Kind::Pod => pod(object),
         _ => State::Done(String::new()),
     }
 }
 
 /// As `kubectl rollout status` does it.
-pub(crate) fn deployment(object: &Value) -> State {
+fn deployment(object: &Value) -> State {
     let name = json::name(object);
     if json::int(object, "/metadata/generation") > json::int(object, "/status/observedGeneration") {
         return State::Waiting("Waiting for deployment spec update to be observed...".to_owned());
     }
-    if let Some(condition) = json::condition(object, "Progressing") {
-        let message = json::text(condition, "/message");
-        match json::text(condition, "/reason") {
-            "ProgressDeadlineExceeded" => {
-                return State::Failed(format!(
-                    "deployment {name:?} exceeded its progress deadline"
-                ));
-            }
-            reason if reason.contains("RolledBack") => {
-                return State::Failed(format!("deployment {name:?} was rolled back: {message}"));
-            }
-            _ => {}
-        }
+    if let Some(condition) = json::condition(object, "RolledBack") {
+        return State::Failed(format!(
+            "deployment {name:?}: {}",
+            json::text(condition, "/message")
+        ));
+    }
+    if json::condition(object, "Progressing")
+        .is_some_and(|found| found["reason"] == "ProgressDeadlineExceeded")
+    {
+        return State::Failed(format!(
+            "deployment {name:?} exceeded its progress deadline"
+        ));
     }
     let wanted = object
         .pointer("/spec/replicas")
@@ -80,8 +98,43 @@ pub(crate) fn deployment(object: &Value) -> State {
     State::Done(format!("deployment {name:?} successfully rolled out"))
 }
 
-fn replica_set(object: &Value) -> State {
+/// A StatefulSet or a DaemonSet, by where it has its counts of wanted, updated and available pods.
+fn rolling(kind: Kind, object: &Value, counts: [&str; 3]) -> State {
+    let name = format!("{} {:?}", kind.info().singular, json::name(object));
+    let [wanted, updated, available] = counts.map(|pointer| json::int(object, pointer));
+    let to_update = match json::text(object, "/spec/updateStrategy/type") {
+        "OnDelete" => 0,
+        _ => wanted - json::int(object, "/spec/updateStrategy/rollingUpdate/partition"),
+    };
+    let what = if json::int(object, "/metadata/generation")
+        > json::int(object, "/status/observedGeneration")
+    {
+        "its spec is not observed yet".to_owned()
+    } else if updated < to_update {
+        format!("{updated} out of {to_update} new pods have been updated")
+    } else if available < wanted {
+        format!("{available} of {wanted} pods are available")
+    } else {
+        return State::Done(format!("{name} successfully rolled out"));
+    };
+    State::Waiting(format!("Waiting for {name} rollout to finish: {what}..."))
+}
+
+fn job(object: &Value) -> State {
     let name = json::name(object);
+    let holds = |kind| json::condition(object, kind).filter(|found| found["status"] == "True");
+    match (holds("Failed"), holds("Complete").or(holds("Suspended"))) {
+        (Some(failed), _) => State::Failed(format!(
+            "job {name:?} has failed: {}",
+            json::text(failed, "/message")
+        )),
+        (None, Some(end)) => State::Done(format!("job {name:?}: {}", json::text(end, "/message"))),
+        (None, None) => State::Waiting(format!("Waiting for job {name:?} to complete...")),
+    }
+}
+
+fn replica_set(kind: Kind, object: &Value) -> State {
+    let (kind, name) = (kind.info().singular, json::name(object));
     let wanted = object
         .pointer("/spec/replicas")
         .and_then(Value::as_i64)
@@ -90,10 +143,10 @@ fn replica_set(object: &Value) -> State {
     let observed = json::int(object, "/status/observedGeneration");
     if json::int(object, "/metadata/generation") > observed || ready < wanted {
         return State::Waiting(format!(
-            "Waiting for replicaset {name:?}: {ready} of {wanted} replicas are ready..."
+            "Waiting for {kind} {name:?}: {ready} of {wanted} replicas are ready..."
         ));
     }
-    State::Done(format!("replicaset {name:?} is ready"))
+    State::Done(format!("{kind} {name:?} is ready"))
 }
 
 fn pod(object: &Value) -> State {

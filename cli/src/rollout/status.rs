@@ -5,7 +5,7 @@ use skiff_api::{Key, Kind};
 use tokio::time::{Instant, sleep};
 
 use super::state::{self, State};
-use super::{LOOK_INTERVAL, blocking, deployments};
+use super::{LOOK_INTERVAL, blocking, workloads};
 use crate::args::StatusArgs;
 use crate::connect::Cluster;
 use crate::error::{CliError, EXIT_TIMEOUT};
@@ -13,7 +13,7 @@ use crate::print;
 
 pub(super) async fn run(cluster: &Cluster, args: &StatusArgs) -> Result<(), CliError> {
     let deadline = (!args.timeout.is_zero()).then(|| Instant::now() + args.timeout);
-    for key in deployments(cluster, &args.target.resources)? {
+    for key in workloads(cluster, &args.target.resources)? {
         follow(cluster, &key, args.watch, deadline).await?;
     }
     Ok(())
@@ -27,16 +27,16 @@ async fn follow(
 ) -> Result<(), CliError> {
     let mut told = String::new();
     loop {
-        let deployment: Value = cluster.client.get(key).await?;
-        let waiting = match state::deployment(&deployment) {
+        let workload: Value = cluster.client.get(key).await?;
+        let waiting = match state::judge(key.kind, &workload) {
             State::Done(text) => return print::line(&text),
             State::Failed(why) => {
-                let cause = cause(cluster, &deployment).await?;
+                let cause = cause(cluster, key.kind, &workload).await?;
                 return Err(CliError::Failed(format!("{why}{cause}")));
             }
             State::Waiting(text) => text,
         };
-        let text = format!("{waiting}{}", cause(cluster, &deployment).await?);
+        let text = format!("{waiting}{}", cause(cluster, key.kind, &workload).await?);
         if text != told {
             print::line(&text)?;
             told = text;
@@ -45,7 +45,11 @@ async fn follow(
             return Ok(());
         }
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let message = format!("timed out waiting for deployment {:?}: {told}", key.name);
+            let message = format!(
+                "timed out waiting for {} {:?}: {told}",
+                key.kind.info().singular,
+                key.name
+            );
             return Err(CliError::Timeout {
                 message,
                 code: EXIT_TIMEOUT,
@@ -55,8 +59,8 @@ async fn follow(
     }
 }
 
-async fn cause(cluster: &Cluster, deployment: &Value) -> Result<String, CliError> {
-    let first = blocking::first(cluster, Kind::Deployment, deployment).await?;
+async fn cause(cluster: &Cluster, kind: Kind, workload: &Value) -> Result<String, CliError> {
+    let first = blocking::first(cluster, kind, workload).await?;
     Ok(first
         .map(|blocker| format!(" ({blocker})"))
         .unwrap_or_default())

@@ -38,7 +38,7 @@ pub(super) async fn pod(
 ) -> Result<Value, CliError> {
     let selector = match (*kind, at(object, "/spec/selector")) {
         (Kind::Pod, _) => return Ok(object.clone()),
-        (Kind::Service, labels) => json!({"matchLabels": labels}),
+        (Kind::Service | Kind::ReplicationController, labels) => json!({"matchLabels": labels}),
         (_, selector) => selector.clone(),
     };
     let selector = LabelSelector::from_json(&selector)

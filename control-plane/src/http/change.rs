@@ -116,7 +116,7 @@ pub(super) async fn change(
             .get(&key)
             .ok_or_else(|| Status::not_found(key.kind, &key.name))?;
         let new = admitted(call, &state, old, &mut wanted).await?;
-        let (turn, new) = call.api.allocate(part, new).await?;
+        let (turn, new) = call.api.allocate(part, Some(old), new).await?;
         if matches!(part, None | Some(Subresource::EphemeralContainers)) {
             create::remark(call, &state, Some(old), &new);
         }

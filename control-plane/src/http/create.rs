@@ -8,6 +8,7 @@ use axum::response::Response;
 use http::StatusCode;
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Reason, Status, json};
+use skiff_engine::quota::Quotas;
 use skiff_engine::webhook::Operation;
 use skiff_engine::{State, Write, admit, kinds};
 
@@ -90,12 +91,10 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     }
     name_requestor(call, &mut value);
     call.warn(kinds::warnings(kind, &value));
-    let is_named = !json::name(&value).is_empty();
-    let tries = if is_named && review.is_none() {
-        1
-    } else {
-        TRIES
-    };
+
+    let is_conditional = review.is_some() || Quotas::limit(&begun, namespace, kind);
+    let is_certain = !is_conditional && !json::name(&value).is_empty();
+    let tries = if is_certain { 1 } else { TRIES };
     let mut name = Arc::default();
     for tried in 1..=tries {
         let state = call.api.store.state();
@@ -119,7 +118,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
                 .get(&Key::cluster(Kind::Namespace, namespace))
                 .map(Write::unchanged);
         }
-        let (turn, object) = call.api.allocate(None, object).await?;
+        let (turn, object) = call.api.allocate(None, None, object).await?;
         if dry_run {
             return Ok(object);
         }
@@ -131,7 +130,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
         }
     }
     let key = Key::new(kind, namespace, &name);
-    Err(not_created(call, &key, review.is_some()))
+    Err(not_created(call, &key, is_conditional))
 }
 
 /// Who has asked for a certificate is for the server to say.
@@ -147,10 +146,9 @@ fn name_requestor(call: &Call, value: &mut Value) {
 
 /// Why a write has failed: the name is taken, the namespace has changed during a review, or the kind's definition is
 /// gone.
-fn not_created(call: &Call, key: &Key, is_reviewed: bool) -> Refused {
-    if (is_reviewed || key.kind.is_custom()) && call.api.store.state().get(key).is_none() {
-        let why =
-            "the object, its namespace or its definition has changed meanwhile; please try again";
+fn not_created(call: &Call, key: &Key, is_conditional: bool) -> Refused {
+    if (is_conditional || key.kind.is_custom()) && call.api.store.state().get(key).is_none() {
+        let why = "the object, its namespace, its quota or its definition has changed meanwhile; please try again";
         return refuse(Reason::Conflict, why);
     }
     Status::already_exists(key.kind, &key.name).into()

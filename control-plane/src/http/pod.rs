@@ -137,11 +137,10 @@ fn append(path: &mut String, name: &str, value: &str) {
     write!(path, "&{name}={value}").unwrap_or_default();
 }
 
-/// Answers a POST of a `policy/v1 Eviction`: a deletion that may be refused. Nothing refuses it
-/// as long as there are no disruption budgets.
+/// Answers a POST of a `policy/v1 Eviction`: a deletion that a disruption budget may refuse.
 ///
 /// # Errors
-/// As the deletion of the pod.
+/// 429 if it would break a budget, else as the deletion of the pod.
 pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut eviction = create::value(call, body).await?;
     let key = call.key()?;

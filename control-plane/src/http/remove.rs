@@ -4,9 +4,11 @@ use axum::body::Body;
 use axum::response::Response;
 use http::StatusCode;
 use serde_json::{Map, Value};
-use skiff_api::{Key, Kind, Object, Reason, Status};
+use skiff_api::{Cause, Key, Kind, Object, Reason, Status, Subresource};
 use skiff_engine::admit::{DeleteOptions, Deletion};
+use skiff_engine::budget::{Budgets, Exhausted};
 use skiff_engine::ownership::Writer;
+use skiff_engine::plan::disrupted;
 use skiff_engine::webhook::Operation;
 use skiff_engine::{Outcome, State, Write, admit};
 
@@ -15,7 +17,7 @@ use super::filter::Filter;
 use super::list::{Go, Objects};
 use super::read::written;
 use super::reply::{self, Refused};
-use super::request::Call;
+use super::request::{Call, now};
 use crate::auth::Change;
 
 /// How often a deletion is tried again when somebody else wrote in between.
@@ -144,6 +146,13 @@ pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Delete
             });
         }
     }
+    if call.target.subresource.is_some() {
+        // Many evictions at once race for one budget. Whoever drains a node tries again after a 429 only.
+        return Err(reply::refuse(
+            Reason::TooManyRequests,
+            "other evictions came first; please try again",
+        ));
+    }
     Err(Status::stale(key.kind, &key.name).into())
 }
 
@@ -164,15 +173,46 @@ async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<P
         let old = call.target.of.internal().read(old);
         call.warn(review.both(&old, &mut Value::Null).await?);
     }
+    let is_eviction = call.target.subresource == Some(Subresource::Eviction);
+    let mut budgets = Budgets::new(state);
+    if is_eviction {
+        budgets.take(old).map_err(|why| over_budget(&why))?;
+    }
+    let write = |write| {
+        Plan::Write(match is_eviction {
+            true => budgets.charge(
+                disrupted(
+                    write,
+                    "EvictionByEvictionAPI",
+                    "Eviction API: evicting",
+                    now(),
+                ),
+                now(),
+            ),
+            false => write,
+        })
+    };
     Ok(match deletion {
         Deletion::Unchanged(object) => Plan::Done(Deleted::Marked(object)),
         Deletion::Now if wish.dry_run => Plan::Done(Deleted::Gone(old.clone())),
         Deletion::Mark(new) if wish.dry_run => {
             Plan::Done(Deleted::Marked(new.with_revision(old.revision())))
         }
-        Deletion::Now => Plan::Write(Write::remove(old)),
-        Deletion::Mark(new) => Plan::Write(Write::replace(old, new)),
+        Deletion::Now => write(Write::remove(old)),
+        Deletion::Mark(new) => write(Write::replace(old, new)),
     })
+}
+
+fn over_budget(why: &Exhausted) -> Refused {
+    let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+    let mut status = Status::failure(Reason::TooManyRequests, message);
+    let cause = Cause {
+        reason: "DisruptionBudget".into(),
+        message: why.to_string(),
+        field: String::new(),
+    };
+    status.details.get_or_insert_default().causes.push(cause);
+    status.into()
 }
 
 impl Deleted {

@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::Duration;
 
-use skiff_api::Key;
+use skiff_api::{Key, Kind};
+use skiff_engine::event::{self, Note, Severity};
 use skiff_engine::plan::Controller;
-use skiff_engine::{Outcome, Stamper, State, Write};
+use skiff_engine::{Outcome, Stamper, State, Write, quota};
+
+/// How long a plan rests that a quota had no room for.
+const OVER_QUOTA: Duration = Duration::from_secs(10);
 
 /// What a pass came to.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +66,34 @@ impl Pass {
             }
         }
         taken
+    }
+
+    /// Makes each plan pay its namespace's quotas. One that finds no room is replaced by an Event.
+    pub fn charge(&mut self, state: &State, stamper: &mut Stamper) {
+        if state.list(Kind::ResourceQuota, None).next().is_none() {
+            return;
+        }
+        for (key, writes) in self.take_plans(|_| true) {
+            let writes = quota::charge(state, &key.namespace, writes).unwrap_or_else(|refusal| {
+                self.again.retain(|(other, _)| *other != key);
+                self.again.push((key.clone(), OVER_QUOTA));
+                let (severity, message) = (Severity::Warning, &refusal.message);
+                let note = |about| Note {
+                    about,
+                    severity,
+                    reason: "FailedCreate",
+                    message,
+                    source: "resourcequota-controller",
+                };
+                state
+                    .get(&key)
+                    .map(|about| event::record(state, &note(about), stamper))
+                    .into_iter()
+                    .collect()
+            });
+            self.planned.extend(std::iter::repeat_n(key, writes.len()));
+            self.writes.extend(writes);
+        }
     }
 
     /// The keys of writes that were refused or whose outcome is unknown: to be planned again.

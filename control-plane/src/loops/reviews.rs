@@ -1,4 +1,4 @@
-//! Pods that a ReplicaSet makes pass the admission webhooks, as those of clients do. Each set waits for its webhooks in
+//! Pods that a workload makes pass the admission webhooks, as those of clients do. Each set waits for its webhooks in
 //! a task of its own: one that hangs holds up no other set, least of all the webhook's own.
 
 use std::sync::Arc;
@@ -9,14 +9,12 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Resource, Status, json};
 use skiff_engine::ownership::Writer;
 use skiff_engine::webhook::{Attempt, Operation};
-use skiff_engine::{Expect, State, Write, admit, plan};
+use skiff_engine::{Expect, State, Write, admit, plan, quota};
 use skiff_store::Store;
 
 use super::{RETRY, stamper, told};
 use crate::webhooks::Webhooks;
 
-/// The writer that webhooks are told of. Policies know Kubernetes' controller by this name.
-const USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 /// Pods of one set that are under review at once.
 const AT_ONCE: usize = 8;
 /// How long a set rests after a denial.
@@ -54,6 +52,18 @@ impl Pending {
         let (pods, others): (Vec<_>, Vec<_>) = writes
             .into_iter()
             .partition(|write| new_pod(write).is_some());
+        // A pod must not be there without the claims and the revision that were planned with it.
+        let is_basis = |write: &Write| {
+            matches!(
+                write.key().kind,
+                Kind::PersistentVolumeClaim | Kind::ControllerRevision
+            )
+        };
+        let (basis, others): (Vec<_>, Vec<_>) = others.into_iter().partition(is_basis);
+        if !basis.is_empty() {
+            self.propose(basis).await;
+            return RETRY;
+        }
         let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
         // The first pod goes alone: if it is denied, the others would be as well.
         let (first, later) = pods.split_at(pods.len().min(1));
@@ -64,7 +74,7 @@ impl Pending {
             let (admitted, denial) = self.admit_all(some).await;
             if turn == 0 && denial.is_some() {
                 let plan =
-                    plan::replica_set(&self.state, &self.set, denial.as_deref(), &mut stamper());
+                    plan::workload(&self.state, &self.set, denial.as_deref(), &mut stamper());
                 self.propose(plan.writes).await;
                 return BACK_OFF;
             }
@@ -81,6 +91,8 @@ impl Pending {
     async fn propose(&self, writes: Vec<Write>) -> bool {
         let namespace = Key::cluster(Kind::Namespace, &self.set.namespace);
         let is_current = |key| self.store.state().get(key) == self.state.get(key);
+        let writes =
+            quota::charge(&self.store.state(), &self.set.namespace, writes).unwrap_or_default();
         is_current(&self.set)
             && is_current(&namespace)
             && !writes.is_empty()
@@ -111,7 +123,7 @@ impl Pending {
         let request = admit::Request {
             state,
             stamp,
-            user: USER,
+            user: user(pod),
             writer: Writer::Skiff,
             custom: None,
         };
@@ -121,11 +133,30 @@ impl Pending {
             .get(&self.set)
             .is_some_and(|set| plan::is_claimed_by(set, &pod))
         {
-            let why = "a webhook removed the labels or the owner by which its ReplicaSet finds it";
+            let why = "a webhook removed the labels or the owner by which its controller finds it";
             return Err(Status::forbidden(Kind::Pod, &pod.key().name, why));
         }
         review.validate(&Value::Null, &pod.to_value()).await?;
+        // What webhooks have added counts, too.
+        quota::charge(state, &self.set.namespace, vec![Write::create(pod.clone())])?;
         Ok(pod)
+    }
+}
+
+/// The writer that webhooks are told of. Policies know Kubernetes' controllers by these names.
+fn user(pod: &Object) -> &'static str {
+    match pod
+        .meta()
+        .controller()
+        .and_then(|owner| owner.served_kind())
+    {
+        Some(Kind::StatefulSet) => "system:serviceaccount:kube-system:statefulset-controller",
+        Some(Kind::DaemonSet) => "system:serviceaccount:kube-system:daemon-set-controller",
+        Some(Kind::Job) => "system:serviceaccount:kube-system:job-controller",
+        Some(Kind::ReplicationController) => {
+            "system:serviceaccount:kube-system:replication-controller"
+        }
+        _ => "system:serviceaccount:kube-system:replicaset-controller",
     }
 }
 
@@ -147,7 +178,7 @@ fn attempt<'a>(of: &'a Resource, pod: &'a Object) -> Attempt<'a> {
         part: None,
         namespace: &pod.key().namespace,
         name: "",
-        user: USER,
+        user: user(pod),
         groups: &[],
         dry_run: false,
     }
@@ -155,8 +186,8 @@ fn attempt<'a>(of: &'a Resource, pod: &'a Object) -> Attempt<'a> {
 
 /// A message that is the same for each pod of a set, so that its condition is written once.
 fn without_name(message: &str, pod: &Object) -> String {
-    message.replace(
-        &*pod.key().name,
-        json::text(&pod.to_value(), "/metadata/generateName"),
-    )
+    match json::text(&pod.to_value(), "/metadata/generateName") {
+        "" => message.to_owned(),
+        prefix => message.replace(&*pod.key().name, prefix),
+    }
 }

@@ -1,12 +1,12 @@
 //! The `scale` subresource: the replica count of a workload as an `autoscaling/v1 Scale`.
 
 use serde_json::{Value, json};
-use skiff_api::{Cause, Object, Reason, Resource, Revision, Status, Subresource};
+use skiff_api::{Cause, Kind, Object, Reason, Resource, Revision, Status, Subresource};
 
 use super::field::{At, Errors};
 use super::identity::check_same_life;
 use super::{Request, field, finish_with, metadata};
-use crate::kinds::custom;
+use crate::kinds::{custom, pod_selector};
 
 /// The Scale of an object that has one.
 #[must_use]
@@ -32,7 +32,10 @@ pub fn read_scale(of: &Resource, object: &Object) -> Value {
         "spec": {"replicas": count(&paths.spec_replicas_path)},
         "status": {
             "replicas": count(&paths.status_replicas_path),
-            "selector": selector.map(selector_text).unwrap_or_default(),
+            "selector": match object.kind() {
+                Kind::ReplicationController => selector_text(&pod_selector(&value)),
+                _ => selector.map(selector_text).unwrap_or_default(),
+            },
         },
     })
 }

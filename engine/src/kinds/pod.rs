@@ -39,7 +39,9 @@ pub(super) static RULES: Rules = Rules {
     validate: |pod, errors| spec::validate(&pod.field("spec"), errors),
     validate_update: update::validate_update,
     validate_among: |_, old, pod, errors| {
-        if old.is_none() {
+        if let Some(old) = old {
+            update::keep_fence(old, pod, errors);
+        } else {
             let detail = "cannot be set on create; use the ephemeralcontainers subresource";
             ephemeral::forbid(pod, detail, errors);
         }

@@ -1,11 +1,12 @@
-//! ReplicaSets: so many pods of one template.
+//! ReplicaSets and ReplicationControllers: so many pods of one template.
 
 use serde_json::json;
-use skiff_api::json::int;
+use skiff_api::json::{at, int};
 
 use super::Rules;
 use super::column::{AGE, Column, NAME};
 use super::workload::{self, CONTAINERS, IMAGES, SELECTOR};
+use crate::admit::{entry, fill};
 
 pub(super) static RULES: Rules = Rules {
     first_status: |_| Some(json!({"replicas": 0})),
@@ -25,4 +26,18 @@ pub(super) static RULES: Rules = Rules {
     ],
     selectable: &["status.replicas"],
     ..workload::RULES
+};
+
+/// A ReplicationController takes its selector and its labels from its template, and may change them.
+pub(super) static CONTROLLER_RULES: Rules = Rules {
+    default: |value| {
+        workload::default(value);
+        let labels = at(value, "/spec/template/metadata/labels").clone();
+        if labels.is_object() {
+            fill(entry(value, "spec"), "selector", labels.clone());
+            fill(entry(value, "metadata"), "labels", labels);
+        }
+    },
+    validate_update: |_, _, _| {},
+    ..RULES
 };

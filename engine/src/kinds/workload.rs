@@ -1,24 +1,26 @@
 //! What makes pods has in common: a count, and a template that the selector selects.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use skiff_api::json::{at, items, text};
-use skiff_api::{LabelSelector, Labels};
+use skiff_api::{Kind, LabelSelector, Labels};
 
 use super::column::{Column, selector};
-use super::{PLAIN, Rules, pod};
+use super::{PLAIN, Rules, Warnings, pod};
 use crate::admit::field::{At, Errors};
-use crate::admit::{entry, fill};
+use crate::admit::{entry, fill, map};
+
+/// The annotation by which changed ConfigMaps and Secrets roll a workload.
+pub(crate) const RELOAD: &str = "skiff.io/reload";
+/// The annotation by which a failed rollout is undone.
+pub(crate) const AUTO_ROLLBACK: &str = "skiff.io/auto-rollback";
 
 /// The rules of whatever has replicas.
 pub(super) const RULES: Rules = Rules {
     default,
     validate,
-    validate_update,
+    validate_update: |old, new, errors| immutable(old, new, &["selector"], errors),
     validate_status,
-    warn: |object, found| {
-        let spec = object.field("spec");
-        pod::warn(&spec.field("template"), found);
-    },
+    warn,
     pod: Some("/spec/template"),
     counts_generations: true,
     ..PLAIN
@@ -29,11 +31,11 @@ pub(super) const CONTAINERS: Column =
 pub(super) const IMAGES: Column =
     Column::text("Images", |object, _| each(object, "/image").into()).wide();
 pub(super) const SELECTOR: Column = Column::text("Selector", |object, _| {
-    selector(at(object, "/spec/selector")).into()
+    selector(&pod_selector(object)).into()
 })
 .wide();
 
-fn each(object: &Value, field: &str) -> String {
+pub(super) fn each(object: &Value, field: &str) -> String {
     let containers = items(object, "/spec/template/spec/containers").iter();
     let texts: Vec<&str> = containers.map(|container| text(container, field)).collect();
     texts.join(",")
@@ -44,19 +46,92 @@ pub(super) fn desired(object: &Value) -> i64 {
     at(object, "/spec/replicas").as_i64().unwrap_or(1)
 }
 
+/// A workload's selector as a `metav1.LabelSelector`. That of a ReplicationController is a plain map.
+pub(crate) fn pod_selector(workload: &Value) -> Value {
+    match at(workload, "/spec/selector") {
+        labels if text(workload, "/kind") == "ReplicationController" => {
+            json!({"matchLabels": labels})
+        }
+        selector => selector.clone(),
+    }
+}
+
+/// Whether any JSON is a valid pod template.
+pub(crate) fn is_template(template: &Value) -> bool {
+    let mut errors = Errors::default();
+    pod::validate_template(&At::root(template), &mut errors);
+    errors.is_empty() && Kind::Pod.schema().conform(&mut template.clone()).is_ok()
+}
+
 pub(super) fn default(value: &mut Value) {
-    let spec = entry(value, "spec");
-    fill(spec, "replicas", 1);
-    if let Some(template) = spec.get_mut("template") {
+    fill(entry(value, "spec"), "replicas", 1);
+    default_template(value);
+}
+
+pub(super) fn default_template(value: &mut Value) {
+    if let Some(template) = entry(value, "spec").get_mut("template") {
         pod::default_template(entry(template, "spec"));
     }
 }
 
-fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+/// Fills in a rolling update with these bounds, and the length of the history.
+pub(super) fn default_strategy(
+    spec: &mut Map<String, Value>,
+    field: &str,
+    bounds: impl IntoIterator<Item = (&'static str, impl Into<Value>)>,
+) {
+    fill(spec, "revisionHistoryLimit", 10);
+    let strategy = spec.entry(field).or_insert(Value::Null);
+    fill(map(strategy), "type", "RollingUpdate");
+    if text(strategy, "/type") == "RollingUpdate" {
+        for (name, bound) in bounds {
+            fill(entry(strategy, "rollingUpdate"), name, bound);
+        }
+    }
+}
+
+pub(super) fn warn(object: &At<'_, '_>, found: &mut Warnings) {
+    pod::warn(&object.field("spec").field("template"), found);
+    let (meta, kind) = (object.field("metadata"), object.field("kind").text());
+    let annotations = meta.field("annotations");
+    for (key, kinds) in [
+        (AUTO_ROLLBACK, "Deployment"),
+        (RELOAD, "Deployment, StatefulSet, DaemonSet"),
+    ] {
+        let word = annotations.key(key);
+        if !matches!(word.text(), "" | "false") && (word.text() != "true" || !kinds.contains(kind))
+        {
+            found.add(
+                &word,
+                &format!("has an effect only as \"true\", on: {kinds}"),
+            );
+        }
+    }
+}
+
+/// Refuses changes of these fields of `spec`.
+pub(super) fn immutable(old: &At<'_, '_>, new: &At<'_, '_>, fields: &[&str], errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
-    let (was, is) = (old.field("selector"), new.field("selector"));
-    if was.value() != is.value() {
-        errors.invalid(&is, "field is immutable");
+    for name in fields
+        .iter()
+        .filter(|name| old.field(name).value() != new.field(name).value())
+    {
+        errors.invalid(&new.field(name), "field is immutable");
+    }
+}
+
+/// Refuses any other word, if there is one.
+pub(super) fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
+    if at.exists() && !words.contains(&at.text()) {
+        errors.not_supported(at, words);
+    }
+}
+
+/// Refuses a name that leaves no room for the eleven letters that its labels get behind it.
+pub(super) fn short_name(object: &At<'_, '_>, errors: &mut Errors) {
+    let meta = object.field("metadata");
+    if meta.field("name").text().len() > 52 {
+        errors.invalid(&meta.field("name"), "must be no more than 52 characters");
     }
 }
 
@@ -80,11 +155,8 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     non_negative(&spec.field("replicas"), errors);
     non_negative(&spec.field("minReadySeconds"), errors);
-    let (selector, template) = (spec.field("selector"), spec.field("template"));
-    match selector.value() {
-        None => errors.required(&selector, ""),
-        Some(value) => select_template(&selector, value, &template, errors),
-    }
+    select_template(object, errors);
+    let template = spec.field("template");
     if !template.exists() {
         errors.required(&template, "");
         return;
@@ -104,16 +176,16 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn select_template(
-    selector: &At<'_, '_>,
-    value: &Value,
-    template: &At<'_, '_>,
-    errors: &mut Errors,
-) {
+/// Checks that the selector selects the template.
+pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
+    let spec = object.field("spec");
+    let (selector, template) = (&spec.field("selector"), spec.field("template"));
+    let Some(value) = object.value().filter(|_| selector.exists()) else {
+        return errors.required(selector, "");
+    };
     pod::selector_problems(selector, errors);
-    let parsed = match LabelSelector::from_json(value) {
-        Ok(parsed) => parsed,
-        Err(_) => return errors.invalid(selector, "invalid label selector"),
+    let Ok(parsed) = LabelSelector::from_json(&pod_selector(value)) else {
+        return errors.invalid(selector, "invalid label selector");
     };
     if parsed.is_empty() {
         return errors.invalid(selector, "empty selector is invalid for deployment");
@@ -135,4 +207,57 @@ pub(super) fn non_negative(at: &At<'_, '_>, errors: &mut Errors) {
     if at.int().is_some_and(|number| number < 0) {
         errors.invalid(at, "must be greater than or equal to 0");
     }
+}
+
+/// Checks a strategy that is `RollingUpdate` or the `other` one.
+pub(super) fn strategy(strategy: &At<'_, '_>, other: &str, errors: &mut Errors) {
+    let rolling = strategy.field("rollingUpdate");
+    match strategy.field("type").text() {
+        "RollingUpdate" => rolling_update(&rolling, errors),
+        word if word != other => {
+            errors.not_supported(&strategy.field("type"), &[other, "RollingUpdate"])
+        }
+        _ if rolling.exists() && other == "Recreate" => errors.forbidden(
+            &rolling,
+            "may not be specified when strategy `type` is 'Recreate'",
+        ),
+        _ => {}
+    }
+}
+
+fn rolling_update(rolling: &At<'_, '_>, errors: &mut Errors) {
+    let (unavailable, surge) = (rolling.field("maxUnavailable"), rolling.field("maxSurge"));
+    let (down, up) = (part(&unavailable, errors), amount(&surge, errors));
+    if down == Some(0) && up.unwrap_or(0) == 0 {
+        errors.invalid(&unavailable, "may not be 0 when `maxSurge` is 0");
+    }
+}
+
+/// A count, or a percentage of at most 100.
+pub(super) fn part(at: &At<'_, '_>, errors: &mut Errors) -> Option<i64> {
+    let amount = amount(at, errors);
+    if at.text().ends_with('%') && amount > Some(100) {
+        errors.invalid(at, "must not be greater than 100%");
+    }
+    amount
+}
+
+/// A count, or a percentage as text.
+fn amount(at: &At<'_, '_>, errors: &mut Errors) -> Option<i64> {
+    at.value()?;
+    if let Some(count) = at.int() {
+        if count < 0 {
+            errors.invalid(at, "must be greater than or equal to 0");
+        }
+        return Some(count);
+    }
+    let digits = at.text().strip_suffix('%');
+    let digits = digits.filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
+    let percent = digits.and_then(|text| text.parse().ok());
+    if percent.is_none() {
+        let detail = "a valid percent string must be a numeric string followed by an ending '%' \
+                      (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')";
+        errors.invalid(at, detail);
+    }
+    percent
 }

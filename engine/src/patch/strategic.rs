@@ -112,7 +112,9 @@ fn merge_field(
 ) -> Result<(), PatchError> {
     let merged = match (original.remove(&key), change) {
         (_, Value::Null) => return Ok(()),
-        (Some(Value::Object(current)), Value::Object(change)) => {
+        (Some(Value::Object(current)), Value::Object(change))
+            if *Rule::of(of, &key).merge != Merge::Whole =>
+        {
             let (_, inner) = of.below(&key);
             Value::Object(merge_map(current, change, inner, depth + 1)?)
         }

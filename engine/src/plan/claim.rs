@@ -12,14 +12,14 @@ use crate::state::State;
 /// What is being adopted or released is not among them: the change wakes the plan again.
 pub(super) fn claim<'a>(
     state: &'a State,
-    owner: &Object,
+    owner: &'a Object,
     selector: &LabelSelector,
     kind: Kind,
     plan: &mut Plan,
 ) -> Vec<&'a Object> {
     let uid = &owner.meta().uid;
     let mut claimed = Vec::new();
-    for object in state.owned_by(uid).filter(|object| object.kind() == kind) {
+    for object in super::dependents(state, owner, kind) {
         if object
             .meta()
             .controller()

@@ -2,10 +2,13 @@
 //!
 //! So a pod that may be running goes gracefully, and finalizers are respected.
 
-use skiff_api::Object;
+use skiff_api::{Millis, Object};
+
+use super::condition::{self, Condition};
 
 use crate::admit::{self, DeleteOptions, Deletion, Propagation, Request, Stamp};
 use crate::command::Write;
+use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
 
@@ -52,7 +55,40 @@ pub(crate) fn delete(
     }
 }
 
+/// Adds the condition `DisruptionTarget` to a deletion that leaves the pod in the state. A Job's failure
+/// policy tells by it that the pod is not to blame.
+#[must_use]
+pub fn disrupted(deletion: Write, reason: &str, message: &str, now: Millis) -> Write {
+    let Write::Put { expect, object } = deletion else {
+        return deletion;
+    };
+    let mut pod = Draft::of(&object);
+    let target = Condition {
+        kind: "DisruptionTarget",
+        status: "True",
+        reason,
+        message,
+    };
+    condition::set(&mut pod.value["status"], &target, now);
+    Write::Put {
+        expect,
+        object: pod.object(),
+    }
+}
+
 /// The write that deletes a pod with its own grace.
 pub(crate) fn delete_pod(state: &State, pod: &Object, stamper: &mut Stamper) -> Option<Write> {
     delete(state, pod, Haste::Graceful, None, stamper)
+}
+
+/// Takes a finalizer off an object, which goes if it was the last.
+pub(crate) fn let_go(object: &Object, finalizer: &str) -> Write {
+    let mut draft = Draft::of(object);
+    draft.retain("finalizers", |entry| entry != finalizer);
+    let freed = draft.object();
+    if admit::is_gone(&freed) {
+        Write::remove(object)
+    } else {
+        Write::replace(object, freed)
+    }
 }

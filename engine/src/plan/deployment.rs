@@ -9,14 +9,14 @@ mod bounds;
 mod failure;
 mod history;
 mod progress;
+mod rollback;
 mod rollout;
 mod sizes;
-mod template;
 
-use serde_json::Value;
-use skiff_api::{Key, Kind, LabelSelector, Object};
+use skiff_api::{Key, Kind, Object};
 
 use self::rollout::Rollout;
+use super::workload::{adopters, reload, selector};
 use super::{Controller, Plan, all, controller_key, controllers_of, is_open};
 use crate::apply::Change;
 use crate::stamp::Stamper;
@@ -36,7 +36,10 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let object = change.object();
     match object.kind() {
         Kind::Deployment => vec![object.key().clone()],
-        Kind::ReplicaSet if object.meta().controller().is_none() => selecting(state, object),
+        Kind::ReplicaSet if object.meta().controller().is_none() => {
+            adopters(state, Kind::Deployment, object)
+        }
+        Kind::ConfigMap | Kind::Secret => reload::wakes(state, change, Kind::Deployment),
         Kind::ReplicaSet => controllers_of(change, Kind::Deployment).collect(),
         Kind::Pod => of_pod(state, change),
         _ => Vec::new(),
@@ -55,27 +58,12 @@ fn of_pod(state: &State, change: &Change) -> Vec<Key> {
         .collect()
 }
 
-/// The Deployments that would adopt an orphan.
-fn selecting(state: &State, orphan: &Object) -> Vec<Key> {
-    state
-        .list(Kind::Deployment, Some(&orphan.key().namespace))
-        .filter(|deployment| {
-            selector(&deployment.to_value()).is_some_and(|s| s.matches(&orphan.meta().labels))
-        })
-        .map(|deployment| deployment.key().clone())
-        .collect()
-}
-
-fn selector(deployment: &Value) -> Option<LabelSelector> {
-    let selector = LabelSelector::from_json(&deployment["spec"]["selector"]).ok()?;
-    (!selector.is_empty()).then_some(selector)
-}
-
 fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     let Some(deployment) = state.get(key) else {
         return plan;
     };
+    plan.writes.extend(reload::plan(state, deployment, stamper));
     let Some(mut rollout) = Rollout::read(state, deployment, &mut plan) else {
         plan.again_if_written(stamper.at());
         return plan;
@@ -86,6 +74,9 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         return plan;
     }
     rollout.report(deciding, stamper.at(), &mut plan);
+    if deciding && !rollout.is_paused() {
+        rollback::decide(&mut rollout, stamper, &mut plan);
+    }
     rollout.write(stamper, &mut plan);
     plan
 }

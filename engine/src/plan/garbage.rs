@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 
 use skiff_api::{Key, Kind, Object, Owner, Scope, Uid};
 
-use super::deletion::{self, Haste};
+use super::deletion::{self, Haste, let_go};
 use super::{Controller, Plan};
-use crate::admit::{self, Propagation};
+use crate::admit::Propagation;
 use crate::apply::Change;
-use crate::command::Write;
+
 use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
@@ -250,18 +250,6 @@ fn waits_for(state: &State, object: &Object, owner: &Uid) -> bool {
         }
     }
     false
-}
-
-/// Takes a finalizer off an object, which goes if it was the last.
-fn let_go(object: &Object, finalizer: &str) -> Write {
-    let mut draft = Draft::of(object);
-    draft.retain("finalizers", |entry| entry != finalizer);
-    let freed = draft.object();
-    if admit::is_gone(&freed) {
-        Write::remove(object)
-    } else {
-        Write::replace(object, freed)
-    }
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ const LATE_AFTER: Duration = Duration::from_millis(1500);
 
 /// A node whose agent says that it is not ready counts as if it were silent after this time: to
 /// restart a container engine is no reason to start everything elsewhere.
-const UNREADY_PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const UNREADY_PATIENCE: Duration = Duration::from_secs(30);
 
 /// The reasons of `Ready=Unknown`.
 const SILENT: &str = "NodeStatusUnknown";

@@ -58,8 +58,11 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             plan.look_again(stamper.at());
             break;
         }
-        plan.writes
-            .extend(deletion::delete(state, pod, Haste::AtOnce, None, stamper));
+        let write = deletion::delete(state, pod, Haste::AtOnce, None, stamper);
+        let why = "PodGC: node no longer exists";
+        plan.writes.extend(
+            write.map(|write| deletion::disrupted(write, "DeletionByPodGC", why, stamper.at())),
+        );
     }
     plan
 }

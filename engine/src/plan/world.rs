@@ -9,6 +9,7 @@ use crate::command::{Command, Write};
 use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
+use crate::{admit, ownership::Writer, patch};
 
 /// More passes than any sane plan needs to come to rest.
 const PASSES_MAX: usize = 200;
@@ -49,6 +50,70 @@ impl World {
         };
         self.apply(vec![write]);
         self.state.get(object.key()).unwrap().clone()
+    }
+
+    /// Creates an object in `d` through admission; `more` is merged into the spec of a [`workload`] `w`.
+    pub(crate) fn admit(&mut self, kind: Kind, more: Value) -> Result<Key, String> {
+        let patch = json!({"spec": more});
+        let value =
+            patch::apply(patch::Dialect::Merge, kind.schema(), workload(kind), patch).unwrap();
+        let stamp = admit::Stamp::draw(&mut self.stamper());
+        let request = admit::Request {
+            state: &self.state,
+            stamp,
+            user: "u",
+            writer: Writer::Skiff,
+            custom: None,
+        };
+        let object = admit::create(kind, "d", value, &request).map_err(|status| status.message)?;
+        let key = self.put(object.to_value()).key().clone();
+        self.settle();
+        Ok(key)
+    }
+
+    pub(crate) fn value(&self, key: &Key) -> Value {
+        self.state.get(key).unwrap().to_value()
+    }
+
+    /// Merges a patch into an object, and lets the plans rest.
+    pub(crate) fn patch(&mut self, key: &Key, patch: Value) {
+        self.change(key, |value| {
+            *value = patch::apply(
+                patch::Dialect::Merge,
+                key.kind.schema(),
+                value.take(),
+                patch,
+            )
+            .unwrap()
+        });
+        self.settle();
+    }
+
+    pub(crate) fn set_image(&mut self, key: &Key, image: &str) {
+        self.change(key, |value| {
+            value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into()
+        });
+        self.settle();
+    }
+
+    /// Lets time pass, and the plans rest.
+    pub(crate) fn wait(&mut self, seconds: i64) {
+        self.now.0 += seconds * 1000;
+        self.settle();
+    }
+
+    /// The agent removes what is deleted and runs what is new; then the plans rest.
+    pub(crate) fn obey(&mut self) {
+        self.reap();
+        self.run_all();
+        self.settle();
+    }
+
+    /// The agent: reports that a pod has ended with an exit code.
+    pub(crate) fn exit(&mut self, pod: &Key, code: i64) {
+        let state = json!({"terminated": {"exitCode": code, "finishedAt": self.now.rfc3339()}});
+        let phase = if code == 0 { "Succeeded" } else { "Failed" };
+        self.patch(pod, json!({"status": {"phase": phase, "containerStatuses": [{"name": "c", "state": state}]}}));
     }
 
     /// Changes an object, as a user or an agent may.
@@ -184,4 +249,47 @@ pub(crate) fn deployment(name: &str, replicas: i64, image: &str) -> Value {
 pub(crate) fn template(app: &str, image: &str) -> Value {
     json!({"metadata": {"labels": {"app": app}},
         "spec": {"containers": [{"name": "c", "image": image}]}})
+}
+
+/// The least that a user writes for an object `w` of a kind.
+fn workload(kind: Kind) -> Value {
+    let mut once = template("w", "one");
+    once["spec"]["restartPolicy"] = "Never".into();
+    let selector = json!({"matchLabels": {"app": "w"}});
+    let spec = match kind {
+        Kind::Job => json!({"template": once}),
+        Kind::CronJob => {
+            json!({"schedule": "@hourly", "jobTemplate": {"spec": {"template": once}}})
+        }
+        Kind::ReplicationController => json!({"template": template("w", "one")}),
+        Kind::PodDisruptionBudget => json!({"selector": selector}),
+        Kind::ResourceQuota => json!({}),
+        _ => json!({"selector": selector, "template": template("w", "one")}),
+    };
+    let field = if kind == Kind::Job {
+        "generateName"
+    } else {
+        "name"
+    };
+    json!({"apiVersion": kind.info().api_version(), "kind": kind.info().name, "metadata": {field: "w"}, "spec": spec})
+}
+
+/// A world with one such object.
+pub(crate) fn with(kind: Kind, spec: Value) -> (World, Key) {
+    let mut world = World::new(1);
+    let key = world.admit(kind, spec).unwrap();
+    (world, key)
+}
+
+/// A pod as `IMAGE`, with `?` if it is not ready and `-` if it is deleted.
+pub(crate) fn look(pod: &Object) -> String {
+    let mark = match (pod.meta().deletion, pod.pod().unwrap().ready) {
+        (Some(_), _) => "-",
+        (None, false) => "?",
+        (None, true) => "",
+    };
+    format!(
+        "{}{mark}",
+        skiff_api::json::text(&pod.to_value(), "/spec/containers/0/image")
+    )
 }

@@ -15,14 +15,11 @@ use crate::servers::MANAGER;
 /// Whoever ended the agent waits for it; servers that live answer sooner.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// Tells the servers.
-pub(super) async fn say(client: &Client, node: &str, within: Duration) {
-    if within.is_zero() {
-        return;
-    }
+/// Tells the servers. Returns whether they took the word.
+pub(super) async fn say(client: &Client, node: &str, within: Duration) -> bool {
     if is_machine_ending().await {
         tracing::info!("this machine is going down: its pods may be replaced");
-        return;
+        return false;
     }
     let seconds = within.as_secs().max(1);
     let annotations = json!({BACK_WITHIN: format!("{seconds}s")});
@@ -31,7 +28,8 @@ pub(super) async fn say(client: &Client, node: &str, within: Duration) {
     let told = client.patch::<serde_json::Value>(&key, None, &patch, &options);
     match tokio::time::timeout(ANSWER_MAX, told).await {
         Ok(Ok(_)) => {
-            tracing::info!("ending; the containers go on, and are not replaced within {seconds} s")
+            tracing::info!("ending; the containers go on, and are not replaced within {seconds} s");
+            return true;
         }
         Ok(Err(error)) => tracing::warn!(
             error = %Chain(&error),
@@ -39,6 +37,7 @@ pub(super) async fn say(client: &Client, node: &str, within: Duration) {
         ),
         Err(_) => tracing::warn!("ending; no server took the word that this agent will be back"),
     }
+    false
 }
 
 /// Whether the service manager is stopping everything: then the containers end as well.

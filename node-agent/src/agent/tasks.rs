@@ -1,7 +1,7 @@
 //! The tasks of an agent and the channels between them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::StreamExt as _;
 use skiff_api::Revision;
@@ -25,7 +25,7 @@ use crate::probe::{Endings, Probes};
 use crate::reconcile::{EngineState, Reconciler, View};
 use crate::refusal::Refused;
 use crate::work::{LastRead, Names, Tokens, Tools};
-use crate::{allowance::Allowance, events, memory::Renewed, resolver};
+use crate::{allowance::Allowance, events, fence::Fence, memory::Renewed, resolver};
 use crate::{
     runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
 };
@@ -40,6 +40,7 @@ pub(super) struct Agent {
     pub(super) home: Home,
     pub(super) facts: Facts,
     pub(super) overlay: Overlay,
+    pub(super) fence: Arc<Fence>,
     pub(super) identity: watch::Receiver<Arc<Identity>>,
     /// Where the tunnels say that the servers deal no more with this agent.
     pub(super) refused: watch::Sender<Option<Refused>>,
@@ -99,6 +100,7 @@ impl Agent {
         let (connected, links) = watch::channel(BTreeSet::new());
         let news = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
+            fence: Arc::clone(&self.fence),
             agent_id: self.process.clone(),
             identity: self.identity.clone(),
             heartbeat: self.config.heartbeat,
@@ -191,6 +193,7 @@ impl Agent {
         let listen = listen(Arc::clone(runtime), probes.endings(), Arc::clone(wake));
         self.tasks.spawn(listen);
         let tools = Tools {
+            fence: Arc::clone(&self.fence),
             runtime: Arc::clone(&self.runtime),
             servers: Arc::clone(&servers),
             last_read: LastRead::default(),
@@ -219,6 +222,8 @@ impl Agent {
             wake: Arc::clone(&hears.wake),
         };
         self.tasks.spawn(storage.run());
+        self.tasks
+            .spawn(Fence::keep(Arc::clone(&tools), view.subscribe()));
         let reconciler = Reconciler {
             tools,
             desired: hears.desired,
@@ -256,7 +261,11 @@ impl Agent {
         if !within.is_zero() && *self.welcome.borrow() {
             // The keeper of the node's object would take the word back.
             self.tasks.shutdown().await;
-            farewell::say(&self.client, &self.facts.name, within).await;
+            if farewell::say(&self.client, &self.facts.name, within).await {
+                self.fence
+                    .extend(Duration::from_secs(within.as_secs()))
+                    .await;
+            }
         }
     }
 

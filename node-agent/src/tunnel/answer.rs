@@ -58,6 +58,10 @@ impl Tunnel {
                 self.take_welcome();
                 ok()
             }
+            ("GET", ["lease", sent, pods @ ..]) => {
+                self.take_lease(sent, pods);
+                ok()
+            }
             ("GET", ["news"]) => {
                 self.news.notify_one();
                 ok()
@@ -80,6 +84,13 @@ impl Tunnel {
             )),
         };
         answered.unwrap_or_else(|status| refusal(&status))
+    }
+
+    fn take_lease(&self, sent_millis: &str, pods: &[&str]) {
+        if let Ok(sent) = sent_millis.parse().map(Duration::from_millis) {
+            let pods = pods.iter().map(|uid| (*uid).into()).collect();
+            self.fence.renew(&skiff_api::fence::Grant { sent, pods });
+        }
     }
 
     fn take_welcome(&self) {

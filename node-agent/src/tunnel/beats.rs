@@ -62,7 +62,8 @@ impl Beats {
             () = news(&mut self.applied, self.last + APART) => {}
         }
         let Revision(applied) = *self.applied.borrow_and_update();
-        let mut line = json!({"agentId": self.agent_id, "seq": self.seq});
+        let sent = crate::fence::watchdog::now().as_millis();
+        let mut line = json!({"agentId": self.agent_id, "seq": self.seq, "sentMillis": sent});
         if let (true, Some(fields)) = (applied > 0, line.as_object_mut()) {
             fields.insert("applied".into(), applied.into());
         }

@@ -184,6 +184,10 @@ impl Work {
             "Created",
             format!("Created container: {name}"),
         );
+        if crate::fence::is_fenced(pod) {
+            let admitted = self.tools.fence.admit(&pod.pod.uid, &id).await;
+            admitted.map_err(|why| Stopped::Failed(FailureKind::Run, why))?;
+        }
         // Before it starts: from then on it may be seen running.
         let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
         let started = self.tools.runtime.start_container(&id).await;

@@ -180,8 +180,12 @@ impl Types {
     /// A field's type, with what a strategic merge patch does to it.
     fn field(&mut self, field: &Field, of: Type<'_>) -> Value {
         let mut described = self.describe(of.at(field.node));
-        let merges = field.merge != Merge::Replace;
-        let strategies = [("merge", merges), ("retainKeys", field.retains_keys)];
+        let merges = matches!(field.merge, Merge::Items | Merge::ByKey(_));
+        let strategies = [
+            ("merge", merges),
+            ("replace", field.merge == Merge::Whole),
+            ("retainKeys", field.retains_keys),
+        ];
         let strategies = strategies.into_iter().filter(|(_, applies)| *applies);
         let strategies: Vec<&str> = strategies.map(|(name, _)| name).collect();
         if strategies.is_empty() {

@@ -100,7 +100,7 @@ limitranges
         server.get(&format!("/apis/{name}/v1")).await.is(200);
     }
     server
-        .get("/apis/batch/v1")
+        .get("/apis/batch/v2")
         .await
         .fails(404, "could not find the requested resource");
     server

@@ -63,6 +63,27 @@ pub(crate) fn admit(state: &State, namespace: &str, name: &str, pod: &Value) -> 
     Ok(())
 }
 
+/// Refuses a claim whose size is out of bounds with 403.
+pub(crate) fn admit_claim(
+    state: &State,
+    namespace: &str,
+    name: &str,
+    claim: &Value,
+) -> Result<(), Status> {
+    let size = |_: &str, resource: &str| amount(at(claim, "/spec"), "requests", resource);
+    let items = bounds(state, namespace, "PersistentVolumeClaim");
+    items
+        .iter()
+        .try_for_each(|item| check(item, size))
+        .map_err(|why| {
+            Status::forbidden(
+                Kind::PersistentVolumeClaim,
+                name,
+                &why.replace("but limit", "but request"),
+            )
+        })
+}
+
 /// Refuses a template whose pods would be out of bounds, or invalid with their defaults.
 pub(crate) fn admit_template(
     state: &State,

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use skiff_api::{Object, fence::FENCED};
 
 use super::warnings::APP_ARMOR;
 use crate::admit::field::{At, Errors};
@@ -146,4 +147,17 @@ pub(super) fn differing_fields(before: &Value, after: &Value) -> Vec<String> {
     names.dedup();
     names.retain(|name| before.get(name) != after.get(name));
     names.iter().map(|name| format!("spec.{name}")).collect()
+}
+
+/// A node and the leader must agree on whether a pod is fenced, so no path may change that.
+pub(super) fn keep_fence(old: &Object, new: &At<'_, '_>, errors: &mut Errors) {
+    let meta = new.field("metadata");
+    let annotations = meta.field("annotations");
+    let word = annotations.key(FENCED);
+    if old
+        .pod()
+        .is_some_and(|view| view.fenced != (word.text() == "true"))
+    {
+        errors.invalid(&word, "field is immutable");
+    }
 }

@@ -26,7 +26,7 @@ impl<'k> Identity<'k> {
     fn by(rule: Rule<'k>) -> Self {
         match rule.merge {
             Merge::ByKey(key) => Self::Key(key),
-            Merge::Items | Merge::Replace => Self::Itself,
+            Merge::Items | Merge::Replace | Merge::Whole => Self::Itself,
         }
     }
 
@@ -102,7 +102,7 @@ pub(super) fn merge(
     depth: usize,
 ) -> Result<Vec<Value>, PatchError> {
     match rule.merge {
-        Merge::Replace => clean_items(patch),
+        Merge::Replace | Merge::Whole => clean_items(patch),
         Merge::Items => {
             let merged = union(original.clone(), &patch)?;
             Ok(arrange(merged, &patch, &original, Identity::Itself))

@@ -16,7 +16,9 @@ pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MOST: &str = "deployment.kubernetes.io/max-replicas";
 
 /// What a set does not inherit of its Deployment's annotations.
-const OWN: [&str; 6] = [
+const OWN: [&str; 8] = [
+    super::rollback::GOOD,
+    super::rollback::RESTORED,
     "kubectl.kubernetes.io/last-applied-configuration",
     "deprecated.deployment.rollback.to",
     REVISION,
@@ -36,7 +38,7 @@ pub(super) fn number(object: &Value, name: &str) -> Option<i64> {
         .ok()
 }
 
-fn revision(set: &Set) -> i64 {
+pub(super) fn revision(set: &Set) -> i64 {
     number(&set.draft.value, REVISION).unwrap_or(0)
 }
 

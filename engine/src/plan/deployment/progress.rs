@@ -100,6 +100,15 @@ pub(super) fn report(rollout: &mut Rollout<'_>, judging: bool, now: Millis, plan
     name_blocker(rollout);
 }
 
+/// Why the rollout has failed, if it has.
+pub(super) fn failure(deployment: &Value) -> Option<String> {
+    let found = condition::find(&deployment["status"], PROGRESSING)?;
+    let message = found["message"]
+        .as_str()
+        .filter(|_| found["reason"] == TIMED_OUT);
+    message.map(str::to_owned)
+}
+
 /// Whether every wanted pod is of the new set and available.
 pub(super) fn is_complete(rollout: &Rollout<'_>) -> bool {
     Counts::of(rollout).is_complete(rollout.bounds.replicas)

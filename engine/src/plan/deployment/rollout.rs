@@ -6,10 +6,10 @@ use skiff_api::{Key, Kind, Millis, Object, Phase};
 use super::bounds::{Bounds, is_recreate};
 use super::history::{self, DESIRED, MOST};
 use super::sizes::{self, Size};
-use super::template::{self, HASH_LABEL};
 use super::{SOURCE, progress, selector};
 use crate::draft::Draft;
 use crate::event::{Note, Severity};
+use crate::plan::workload::template::{self, HASH_LABEL};
 use crate::plan::{Plan, claim};
 use crate::stamp::Stamper;
 use crate::state::State;
@@ -207,6 +207,8 @@ impl<'a> Rollout<'a> {
         for mut set in self.old.drain(..).chain(self.new.take()) {
             if let Some(object) = set.object.as_ref().filter(|set| doomed.contains(set.key())) {
                 plan.writes.push(crate::command::Write::remove(object));
+                // Its copies of configuration go with it.
+                plan.look_again(stamper.at());
                 continue;
             }
             set.draft.value["spec"]["replicas"] = set.size.replicas.into();

@@ -11,11 +11,10 @@ use skiff_api::{
 
 use super::brake::{Company, Fallen};
 use super::{Health, SOURCE, Tended};
-use crate::command::Write;
-use crate::draft::whole;
+
 use crate::event::{self, Note, Severity};
 use crate::plan::Plan;
-use crate::plan::condition::{self, Condition};
+
 use crate::plan::deletion;
 use crate::stamp::Stamper;
 use crate::state::State;
@@ -163,20 +162,13 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
         message: &message,
         source: "taint-eviction-controller",
     };
-    plan.writes.push(match write {
-        Write::Put { object, .. } => {
-            let mut value = object.to_value();
-            let target = Condition {
-                kind: "DisruptionTarget",
-                status: "True",
-                reason: "DeletionByTaintManager",
-                message: "Taint manager: deleting due to NoExecute taint",
-            };
-            condition::set(&mut value["status"], &target, stamper.at());
-            Write::replace(pod, whole(pod.kind(), value))
-        }
-        removal @ (Write::Delete { .. } | Write::Group(_)) => removal,
-    });
+    let why = "Taint manager: deleting due to NoExecute taint";
+    plan.writes.push(deletion::disrupted(
+        write,
+        "DeletionByTaintManager",
+        why,
+        stamper.at(),
+    ));
     plan.note(state, &note, stamper);
 }
 

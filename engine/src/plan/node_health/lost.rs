@@ -46,7 +46,8 @@ pub(super) fn plan(
         let replaced = !company.is_some_and(|company: Company| company.is_suspicious());
         let pods = state.pods_on(name).filter(|pod| is_running(pod));
         for pod in pods.filter(|pod| !evicted.contains(pod.key())) {
-            let is_new = replaced && pod.pod().is_some_and(|view| !view.lost);
+            // A fenced pod is replaced when its lease is over.
+            let is_new = replaced && pod.pod().is_some_and(|view| !view.lost && !view.fenced);
             let gives_up = is_new && left > 0;
             if gives_up {
                 left -= 1;

@@ -51,7 +51,7 @@ fn the_same_sight_names_the_same_pods() {
     let names = |seed| {
         let world = world(3);
         let mut stamper = crate::Stamper::new(world.now, seed);
-        let plan = super::plan(&world.state, &key(), &mut stamper);
+        let plan = super::workload::plan(&world.state, &key(), &mut stamper);
         let pods = plan
             .writes
             .iter()
@@ -71,7 +71,7 @@ fn many_pods_come_in_bursts() {
     let plan = world.step(&super::CONTROLLER, &key());
     assert_eq!(plan.again_at, Some(world.now));
     assert_eq!(world.active().len(), super::BURST);
-    assert_eq!(world.said("SuccessfulCreate").len(), super::NOTES);
+    assert_eq!(world.said("SuccessfulCreate").len(), super::workload::NOTES);
     world.settle();
     assert_eq!(world.active().len(), 1200);
     scale(&mut world, 0);
@@ -88,7 +88,7 @@ fn pods_that_end_or_leave_are_replaced() {
     world.settle();
     world.run_all();
     let pods = world.active();
-    world.now = world.now.after(super::BACK_OFF);
+    world.now = world.now.after(super::workload::BACK_OFF);
     world.change(pods[0].key(), |pod| {
         pod["status"]["phase"] = "Failed".into()
     });
@@ -110,7 +110,7 @@ fn pods_that_end_or_leave_are_replaced() {
             .find(|pod| !pod.pod().unwrap().phase.is_terminal())
             .unwrap();
         world.change(alive.key(), |pod| pod["status"]["phase"] = "Failed".into());
-        world.now = world.now.after(super::BACK_OFF);
+        world.now = world.now.after(super::workload::BACK_OFF);
         world.settle();
     }
     let failed = world
@@ -129,7 +129,7 @@ fn a_pod_that_fails_at_once_is_replaced_after_a_while() {
     world.change(pod.key(), |pod| pod["status"]["phase"] = "Failed".into());
     let again = world.settle().unwrap();
     assert_eq!(world.list(Kind::Pod).len(), 1);
-    assert_eq!(again, pod.meta().created.after(super::BACK_OFF));
+    assert_eq!(again, pod.meta().created.after(super::workload::BACK_OFF));
     world.now = again;
     world.settle();
     assert_eq!(world.list(Kind::Pod).len(), 2);

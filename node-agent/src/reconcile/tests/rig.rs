@@ -294,6 +294,7 @@ impl Rig {
             wake: Arc::clone(&wake),
         });
         let tools = Tools {
+            fence: Arc::default(),
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
             last_read: LastRead::default(),

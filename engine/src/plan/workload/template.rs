@@ -1,4 +1,4 @@
-//! The identity of a pod template: its hash, and whether a ReplicaSet has it.
+//! The identity of a pod template: its hash, and whether two are the same.
 
 use serde_json::Value;
 use skiff_api::Kind;
@@ -6,12 +6,12 @@ use skiff_api::Kind;
 use crate::stamp::{digest, letters};
 
 /// The label that tells the pods of one template from those of the next.
-pub(super) const HASH_LABEL: &str = "pod-template-hash";
+pub(in crate::plan) const HASH_LABEL: &str = "pod-template-hash";
 /// Letters of a hash, as many as Kubernetes writes.
 const HASH_LETTERS: usize = 10;
 
-/// The name suffix of a template's ReplicaSet. Another `collisions` gives another one.
-pub(super) fn hash(template: &Value, collisions: i64) -> String {
+/// The name suffix of a template's ReplicaSet or ControllerRevision. Another `collisions` gives another one.
+pub(in crate::plan) fn hash(template: &Value, collisions: i64) -> String {
     let text = canonical(template).to_string();
     letters(
         digest([text.as_bytes(), &collisions.to_le_bytes()]),
@@ -20,7 +20,7 @@ pub(super) fn hash(template: &Value, collisions: i64) -> String {
 }
 
 /// Whether two templates make the same pods, the hash label aside.
-pub(super) fn same(one: &Value, other: &Value) -> bool {
+pub(in crate::plan) fn same(one: &Value, other: &Value) -> bool {
     canonical(one) == canonical(other)
 }
 

@@ -1,0 +1,46 @@
+//! The loop that answers heartbeats with leases, and removes fenced pods whose lease is over. One loop does
+//! both, so no lease is granted for a pod whose removal is under way.
+
+use std::time::Instant;
+
+use skiff_engine::plan::Grantor;
+use skiff_store::Store;
+
+use super::{HEALTH_PACE, stamper, told};
+use crate::nodes::Nodes;
+
+/// Runs until it is dropped.
+pub(super) async fn run(store: Store, nodes: Nodes) {
+    let (mut grantor, mut granting_in, begun) = (Grantor::default(), 0, Instant::now());
+    loop {
+        tokio::time::sleep(HEALTH_PACE).await;
+        let Some(term) = store
+            .leads_in()
+            .filter(|_| store.state().fenced_pods().next().is_some())
+        else {
+            continue;
+        };
+        if std::mem::replace(&mut granting_in, term) != term {
+            grantor = Grantor::default();
+        }
+        let sent = nodes.sent();
+        // The read shows that no other server has led before those heartbeats arrived.
+        let Some(state) = store
+            .read()
+            .await
+            .ok()
+            .filter(|_| store.leads_in() == Some(term))
+        else {
+            continue;
+        };
+        let fencing = grantor.plan(&state, &sent, begun.elapsed(), &mut stamper());
+        fencing
+            .grants
+            .iter()
+            .for_each(|(node, grant)| nodes.grant(node, grant));
+        if !fencing.writes.is_empty() {
+            // A refused write is planned again.
+            told(store.propose_in(term, fencing.writes).await).ok();
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! ControllerRevisions: a state that a controller may go back to.
+
+use skiff_api::json::{controller, int};
+
+use super::column::{AGE, Column, NAME, or_none};
+use super::workload::non_negative;
+use super::{PLAIN, Rules};
+
+pub(super) static RULES: Rules = Rules {
+    validate: |object, errors| non_negative(&object.field("revision"), errors),
+    validate_update: |old, new, errors| {
+        if old.field("data").value() != new.field("data").value() {
+            errors.forbidden(&new.field("data"), "field is immutable");
+        }
+    },
+    pod: Some("/data/spec/template"),
+    columns: &[
+        NAME,
+        Column::text("Controller", |object, _| {
+            let owner =
+                controller(object).map(|(kind, name)| format!("{}/{name}", kind.to_lowercase()));
+            or_none(&owner.unwrap_or_default()).into()
+        }),
+        Column::number("Revision", |object, _| int(object, "/revision").into()),
+        AGE,
+    ],
+    ..PLAIN
+};

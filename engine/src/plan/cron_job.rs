@@ -1,0 +1,217 @@
+//! Starts the Jobs of a CronJob, and removes old ones. Of all times that were missed, the last one is run.
+//! A Job and its time in `status.lastScheduleTime` are one group of writes, so no time runs twice.
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::{Value, json};
+use skiff_api::json::{flag, text};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use super::deletion::{self, Haste};
+use super::workload::is_deleted;
+use super::{Controller, Plan, all, controllers_of, dependents, is_open, job};
+use crate::admit::{Propagation, entry};
+use crate::cron::{Schedule, zone};
+use crate::event::{self, Note, Severity};
+use crate::{Draft, Stamper, State, Write, kinds};
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "cron_job",
+    wakes: |_, change| match change.key().kind {
+        Kind::CronJob => vec![change.key().clone()],
+        Kind::Job => controllers_of(change, Kind::CronJob).collect(),
+        _ => Vec::new(),
+    },
+    resync: |state| all(state, Kind::CronJob),
+    plan,
+};
+
+/// A CronJob in the middle of a pass.
+struct Timer<'a> {
+    state: &'a State,
+    owner: &'a Object,
+    draft: Draft,
+    stamper: &'a mut Stamper,
+    plan: Plan,
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let Some(owner) = state
+        .get(key)
+        .filter(|owner| !is_deleted(owner) && is_open(state, &key.namespace))
+    else {
+        return Plan::default();
+    };
+    let mut timer = Timer {
+        state,
+        owner,
+        draft: Draft::of(owner),
+        stamper,
+        plan: Plan::default(),
+    };
+    let active = timer.review();
+    let started = timer
+        .due()
+        .map(|at| timer.start(at, &active))
+        .unwrap_or_default();
+    let Timer {
+        draft, mut plan, ..
+    } = timer;
+    plan.writes
+        .extend(draft.write().into_iter().chain(started).reduce(Write::and));
+    plan.again_if_written(stamper.at());
+    plan
+}
+
+impl<'a> Timer<'a> {
+    /// Reports on the Jobs, and deletes those beyond the history limits. Returns those that have not ended.
+    fn review(&mut self) -> Vec<&'a Object> {
+        let mut jobs: Vec<&Object> = dependents(self.state, self.owner, Kind::Job).collect();
+        jobs.sort_by_key(|job| job.meta().created);
+        let limit = |field| self.draft.value["spec"][field].as_i64().unwrap_or(i64::MAX);
+        let (mut successes, mut failures) = (
+            limit("successfulJobsHistoryLimit"),
+            limit("failedJobsHistoryLimit"),
+        );
+        let mut active = Vec::new();
+        for job in jobs.into_iter().rev() {
+            let value = job.to_value();
+            let Some(end) = job::end(&value) else {
+                active.push(job);
+                continue;
+            };
+            let done = text(&value, "/status/completionTime");
+            if Millis::parse(done) > self.time("/status/lastSuccessfulTime") {
+                self.draft.value["status"]["lastSuccessfulTime"] = done.into();
+            }
+            let left = if end["type"] == "Complete" {
+                &mut successes
+            } else {
+                &mut failures
+            };
+            *left -= 1;
+            if *left < 0 {
+                let write = self.delete(job);
+                self.plan.writes.extend(write);
+            }
+        }
+        let status = entry(&mut self.draft.value, "status");
+        status.remove("active");
+        if !active.is_empty() {
+            status.insert(
+                "active".into(),
+                active.iter().map(|job| reference(job)).collect(),
+            );
+        }
+        active
+    }
+
+    /// The time for which a Job should start now.
+    fn due(&mut self) -> Option<Millis> {
+        let spec = Some(&self.draft.value["spec"]).filter(|spec| !flag(spec, "/suspend"))?;
+        let schedule =
+            Schedule::parse(text(spec, "/schedule"), zone(text(spec, "/timeZone"))).ok()?;
+        let since = self
+            .time("/status/lastScheduleTime")
+            .unwrap_or(self.owner.meta().created);
+        let (last, next) = schedule.around(since, self.stamper.at());
+        self.plan.again_at = next;
+        let (at, deadline) = (last?, spec["startingDeadlineSeconds"].as_u64());
+        let late = self.stamper.at().since(at).as_secs();
+        if deadline.is_some_and(|deadline| late > deadline) {
+            let message = format!("Missed scheduled time to start a job: {}", at.rfc3339());
+            self.say_once(at, Severity::Warning, "MissSchedule", &message);
+            return None;
+        }
+        Some(at)
+    }
+
+    /// The writes that start the Job of a time, as `concurrencyPolicy` allows.
+    fn start(&mut self, at: Millis, active: &[&Object]) -> Vec<Write> {
+        let Key {
+            namespace, name, ..
+        } = self.owner.key();
+        let (name, spec) = (
+            format!("{name}-{}", at.0 / 60_000),
+            self.draft.value["spec"].clone(),
+        );
+        if spec["concurrencyPolicy"] == "Forbid" && !active.is_empty() {
+            let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
+            self.say_once(at, Severity::Normal, "JobAlreadyActive", message);
+            return Vec::new();
+        }
+        self.draft.value["status"]["lastScheduleTime"] = at.rfc3339().into();
+        if self
+            .state
+            .get(&Key::new(Kind::Job, namespace, &name))
+            .is_some()
+        {
+            self.say_once(
+                at,
+                Severity::Warning,
+                "FailedCreate",
+                &format!("Job {name} exists already"),
+            );
+            return Vec::new();
+        }
+        let mut job = Draft::new(Kind::Job, namespace, &name, self.stamper)
+            .owned_by(self.owner)
+            .with_template(&spec["jobTemplate"])
+            .with_meta("generation", 1.into())
+            .with("status", json!({}));
+        job.annotate(
+            "batch.kubernetes.io/cronjob-scheduled-timestamp",
+            Some(&at.rfc3339()),
+        );
+        (kinds::rules(Kind::Job).default)(&mut job.value);
+        self.say_once(
+            at,
+            Severity::Normal,
+            "SuccessfulCreate",
+            &format!("Created job {name}"),
+        );
+        let replaced = active
+            .iter()
+            .filter(|_| spec["concurrencyPolicy"] == "Replace");
+        replaced
+            .filter_map(|job| self.delete(job))
+            .chain([job.create()])
+            .collect()
+    }
+
+    fn delete(&mut self, job: &Object) -> Option<Write> {
+        deletion::delete(
+            self.state,
+            job,
+            Haste::Graceful,
+            Some(Propagation::Background),
+            self.stamper,
+        )
+    }
+
+    fn time(&self, pointer: &str) -> Option<Millis> {
+        Millis::parse(text(&self.draft.value, pointer))
+    }
+
+    /// Records an event, unless the same was said since a time.
+    fn say_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
+        let note = Note {
+            about: self.owner,
+            severity,
+            reason,
+            message,
+            source: "cronjob-controller",
+        };
+        if event::last_recorded(self.state, &note) < Some(since) {
+            self.plan.note(self.state, &note, self.stamper);
+        }
+    }
+}
+
+fn reference(job: &Object) -> Value {
+    let Key {
+        namespace, name, ..
+    } = job.key();
+    json!({"apiVersion": "batch/v1", "kind": "Job", "namespace": &**namespace, "name": &**name, "uid": job.meta().uid.as_str()})
+}

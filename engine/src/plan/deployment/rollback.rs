@@ -1,0 +1,80 @@
+//! Takes a Deployment with the annotation [`AUTO_ROLLBACK`] back to its last good revision when its
+//! rollout has exceeded `progressDeadlineSeconds`.
+
+use skiff_api::json;
+
+use super::rollout::{Rollout, Set};
+use super::{SOURCE, history, progress};
+use crate::Stamper;
+use crate::admit::entry;
+use crate::event::{Note, Severity};
+use crate::kinds::AUTO_ROLLBACK;
+use crate::plan::Plan;
+use crate::plan::condition::{self, Condition};
+use crate::plan::workload::template::HASH_LABEL;
+
+/// The annotation of a ReplicaSet whose rollout was complete once.
+pub(super) const GOOD: &str = "skiff.io/rolled-out";
+/// The condition of a Deployment from its rollback until the next change of its spec.
+const ROLLED_BACK: &str = "RolledBack";
+/// The annotation with what a rollback has made: the revision of a ReplicaSet, the generation of a Deployment.
+pub(super) const RESTORED: &str = "skiff.io/restored-as";
+
+pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Plan) {
+    let is_complete = progress::is_complete(rollout) && rollout.bounds.replicas > 0;
+    let generation = rollout.deployment.meta().generation;
+    if history::number(&rollout.draft.value, RESTORED) != Some(generation) {
+        condition::remove(&mut rollout.draft.value["status"], ROLLED_BACK);
+    }
+    let Some(new) = &mut rollout.new else { return };
+    let failed = history::revision(new);
+    // A revision that was rolled back to is not left again: two bad ones would take turns for ever.
+    if history::number(&new.draft.value, RESTORED) == Some(failed) {
+        return;
+    }
+    let deployment = &mut rollout.draft.value;
+    if json::annotation(deployment, AUTO_ROLLBACK) != "true" {
+        return;
+    }
+    if is_complete {
+        new.draft.annotate(GOOD, Some("true"));
+    }
+    let is_good = |set: &Set| !json::annotation(&set.draft.value, GOOD).is_empty();
+    let serving = rollout
+        .old
+        .iter_mut()
+        .filter(|set| is_good(set) || set.size.available > 0);
+    let good = serving.max_by_key(|set| (is_good(set), history::revision(set)));
+    let (Some(good), Some(why)) = (good, progress::failure(deployment)) else {
+        return;
+    };
+    let message = format!(
+        "Rolled back from revision {failed} to {}: {why}",
+        history::revision(good)
+    );
+    good.draft.annotate(GOOD, Some("true"));
+    good.draft
+        .annotate(RESTORED, Some(&failed.saturating_add(1).to_string()));
+    let mut template = good.draft.value["spec"]["template"].clone();
+    entry(&mut template["metadata"], "labels").remove(HASH_LABEL);
+    deployment["spec"]["template"] = template;
+    let told = Condition {
+        kind: ROLLED_BACK,
+        status: "True",
+        reason: "RolloutFailed",
+        message: &message,
+    };
+    condition::set(&mut deployment["status"], &told, stamper.at());
+    let note = Note {
+        about: rollout.deployment,
+        severity: Severity::Warning,
+        reason: ROLLED_BACK,
+        message: &message,
+        source: SOURCE,
+    };
+    plan.note(rollout.state, &note, stamper);
+    rollout
+        .draft
+        .annotate(RESTORED, Some(&(generation + 1).to_string()));
+    plan.look_again(stamper.at());
+}

@@ -1,0 +1,66 @@
+//! Reports in a PodDisruptionBudget's status how many evictions it allows. `budget.rs` decides on them.
+
+use serde_json::json;
+use skiff_api::{Key, Kind};
+
+use super::condition::{self, Condition};
+use super::{Controller, Plan, all};
+use crate::budget::Budget;
+use crate::{Change, Draft, Stamper, State};
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "disruption",
+    wakes,
+    resync: |state| all(state, Kind::PodDisruptionBudget),
+    plan,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let key = change.key();
+    match key.kind {
+        Kind::PodDisruptionBudget => vec![key.clone()],
+        Kind::Pod | Kind::Deployment | Kind::StatefulSet => {
+            let budgets = state.list(Kind::PodDisruptionBudget, Some(&key.namespace));
+            budgets.map(|budget| budget.key().clone()).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    let Some(object) = state.get(key) else {
+        return plan;
+    };
+    let (budget, draft) = (Budget::read(state, object), Draft::of(object));
+    let allowed = (budget.healthy - budget.needed).max(0);
+    let mut report = json!({
+        "conditions": draft.value["status"]["conditions"],
+        "currentHealthy": budget.healthy,
+        "desiredHealthy": budget.needed,
+        "disruptionsAllowed": allowed,
+        "expectedPods": budget.expected,
+        "observedGeneration": object.meta().generation,
+    });
+    let (status, reason) = if allowed > 0 {
+        ("True", "SufficientPods")
+    } else {
+        ("False", "InsufficientPods")
+    };
+    let message = &format!(
+        "{} pods are healthy, and {} must be",
+        budget.healthy, budget.needed
+    );
+    condition::set(
+        &mut report,
+        &Condition {
+            kind: "DisruptionAllowed",
+            status,
+            reason,
+            message,
+        },
+        stamper.at(),
+    );
+    plan.change(draft.with("status", report));
+    plan
+}

@@ -1,0 +1,216 @@
+//! Decides which pods a Job runs, and when it has ended.
+//!
+//! A pod carries a finalizer until it is counted. The count and the finalizer's removal are one group of
+//! writes, so each pod counts once. Keys are Jobs, and pods whose finalizer no Job will remove.
+
+mod queue;
+mod run;
+mod tally;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{flag, text};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use self::tally::Tally;
+use super::condition::{self, Condition};
+use super::deletion::{self, Haste, let_go};
+use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_ready};
+use super::{Controller, Plan, all, controller_key};
+use crate::admit::Propagation;
+use crate::event::Severity;
+use crate::{Change, Stamper, State, Write};
+
+/// The finalizer of a pod that is not counted yet.
+const TRACKING: &str = "batch.kubernetes.io/job-tracking";
+/// The label and the annotation of a pod's index.
+const INDEX: &str = "batch.kubernetes.io/job-completion-index";
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "job",
+    wakes,
+    resync,
+    plan,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let (mut keys, object) = (workload::wakes(state, change, Kind::Job), change.object());
+    match object.kind() {
+        Kind::Pod if is_stray(state, object) => keys.push(object.key().clone()),
+        Kind::Job if change.now.is_none() || is_deleted(object) => {
+            let pods = state
+                .owned_by(&object.meta().uid)
+                .filter(|pod| is_tracked(pod));
+            keys.extend(pods.map(|pod| pod.key().clone()));
+        }
+        _ => {}
+    }
+    keys.extend(queue::wakes(state, change));
+    keys
+}
+
+fn resync(state: &State) -> Vec<Key> {
+    let strays = state
+        .list(Kind::Pod, None)
+        .filter(|pod| is_stray(state, pod));
+    strays
+        .map(|pod| pod.key().clone())
+        .chain(all(state, Kind::Job))
+        .collect()
+}
+
+fn is_tracked(pod: &Object) -> bool {
+    pod.meta().finalizers.iter().any(|name| &**name == TRACKING)
+}
+
+/// Whether a pod waits to be counted by a Job that will not.
+fn is_stray(state: &State, pod: &Object) -> bool {
+    let job = || state.get(&controller_key(pod, Kind::Job)?);
+    is_tracked(pod) && job().is_none_or(|job| is_deleted(job) || !workload::is_claimed_by(job, pod))
+}
+
+/// Whether `managedBy` leaves a Job to this controller.
+fn is_ours(spec: &Value) -> bool {
+    matches!(
+        text(spec, "/managedBy"),
+        "" | "kubernetes.io/job-controller"
+    )
+}
+
+/// The condition `Complete` or `Failed` of a Job that has ended.
+pub(super) fn end(job: &Value) -> Option<&Value> {
+    holds(job, "Complete").or_else(|| holds(job, "Failed"))
+}
+
+fn holds<'a>(job: &'a Value, kind: &str) -> Option<&'a Value> {
+    condition::find(&job["status"], kind).filter(|found| found["status"] == "True")
+}
+
+fn number(of: &Value, field: &str) -> Option<usize> {
+    of[field].as_u64()?.try_into().ok()
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    match state.get(key) {
+        Some(job) if key.kind == Kind::Job && !is_deleted(job) => {
+            return workload::plan(state, key, stamper);
+        }
+        Some(pod) if key.kind == Kind::Pod && is_stray(state, pod) => {
+            plan.writes.push(let_go(pod, TRACKING))
+        }
+        Some(_) | None => {}
+    }
+    plan
+}
+
+pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
+    if let Some(end) = end(&job.draft.value) {
+        let ended = condition::time(end, "lastTransitionTime").unwrap_or_default();
+        return expire(job, pods, ended);
+    }
+    if !is_ours(job.spec) {
+        return job.plan;
+    }
+    let mut tally = Tally::read(&job);
+    let over = pods
+        .iter()
+        .filter(|pod| is_tracked(pod) && !run::holds_place(job.spec, pod));
+    let over: Vec<&Object> = over.copied().take(BURST).collect();
+    over.iter().for_each(|pod| tally.count(pod));
+    tally.write(&mut job);
+    let running: Vec<&Object> = pods
+        .iter()
+        .copied()
+        .filter(|pod| workload::may_run(pod))
+        .collect();
+    if verdict::reach(&mut job, &tally, &running) {
+        run::dismiss(&mut job, &running);
+        // A pod of a silent node may never say that it has ended.
+        if over.is_empty()
+            && running
+                .iter()
+                .all(|pod| is_deleted(pod) && run::is_lost(pod))
+        {
+            verdict::conclude(&mut job);
+        }
+    } else if is_suspended(&mut job) {
+        run::dismiss(&mut job, &running);
+    } else if over.is_empty() && job.is_acting() && queue::admits(&mut job) {
+        if job.draft.value["status"]["startTime"].is_null() {
+            job.report("startTime", Some(job.now().rfc3339()));
+        }
+        run::adjust(&mut job, &tally, pods);
+    }
+    let terminating = running.iter().filter(|pod| is_deleted(pod)).count();
+    job.count("active", running.len() - terminating);
+    job.report("terminating", Some(terminating));
+    job.report(
+        "ready",
+        Some(running.iter().filter(|pod| is_ready(pod)).count()),
+    );
+    let (now, unchanged) = (
+        job.now(),
+        (!over.is_empty()).then(|| Write::unchanged(job.owner)),
+    );
+    let (mut plan, draft) = job.finish();
+    let counted = over.iter().map(|pod| let_go(pod, TRACKING));
+    plan.writes.extend(
+        draft
+            .write()
+            .or(unchanged)
+            .map(|status| counted.fold(status, Write::and)),
+    );
+    plan.again_if_written(now);
+    plan
+}
+
+/// Follows `spec.suspend` in the status. The time of a resumed Job begins anew.
+fn is_suspended(job: &mut Workload<'_>) -> bool {
+    let is_suspended = flag(job.spec, "/suspend");
+    if is_suspended != holds(&job.draft.value, "Suspended").is_some() {
+        let (status, reason, message) = match is_suspended {
+            true => ("True", "JobSuspended", "Job suspended"),
+            false => ("False", "JobResumed", "Job resumed"),
+        };
+        job.declare(
+            Severity::Normal,
+            &Condition {
+                kind: "Suspended",
+                status,
+                reason,
+                message,
+            },
+        );
+        job.report("startTime", None::<Value>);
+    }
+    is_suspended
+}
+
+/// Deletes a Job `ttlSecondsAfterFinished` after its end.
+fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Plan {
+    let late = pods
+        .iter()
+        .filter(|pod| is_tracked(pod) && (has_ended(pod) || is_deleted(pod)));
+    job.plan
+        .writes
+        .extend(late.take(BURST).map(|pod| let_go(pod, TRACKING)));
+    let life = job.spec["ttlSecondsAfterFinished"]
+        .as_u64()
+        .map(Duration::from_secs);
+    if life.is_some_and(|life| job.is_due(ended.after(life))) {
+        let with_pods = Some(Propagation::Background);
+        job.plan.writes.extend(deletion::delete(
+            job.state,
+            job.owner,
+            Haste::Graceful,
+            with_pods,
+            job.stamper,
+        ));
+    }
+    job.plan
+}

@@ -1,0 +1,166 @@
+//! Which pods a running Job lacks or has too many of.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{items, text};
+use skiff_api::{Millis, Object, Phase};
+
+use super::tally::{Tally, containers};
+use super::{INDEX, TRACKING, number};
+use crate::Draft;
+use crate::plan::fencing::is_fenced;
+use crate::plan::workload::{Workload, is_deleted, is_ready, may_run};
+
+/// The wait after a first failure. It doubles with each further one, as in Kubernetes.
+const BACK_OFF: Duration = Duration::from_secs(10);
+const BACK_OFF_MAX: Duration = Duration::from_secs(600);
+
+pub(super) fn is_lost(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.lost)
+}
+
+/// Whether a pod has to end before its successor starts.
+fn is_awaited(spec: &Value, pod: &Object) -> bool {
+    spec["podReplacementPolicy"] == "Failed" || is_fenced(pod)
+}
+
+/// Whether it is too early to count a pod.
+pub(super) fn holds_place(spec: &Value, pod: &Object) -> bool {
+    may_run(pod) && (!is_deleted(pod) || is_awaited(spec, pod))
+}
+
+/// Whether another pod does the work of this one, whose node is silent. Its deletion is no failure.
+pub(super) fn is_replaced(spec: &Value, pod: &Object) -> bool {
+    is_lost(pod) && !is_awaited(spec, pod)
+}
+
+/// How many pods should run now.
+pub(super) fn wanted(spec: &Value, done: usize) -> usize {
+    let left = number(spec, "completions").map_or(usize::MAX, |all| all.saturating_sub(done));
+    left.min(number(spec, "parallelism").unwrap_or(1))
+}
+
+/// Deletes pods that are not needed. They do not count as failed.
+pub(super) fn dismiss(job: &mut Workload<'_>, pods: &[&Object]) {
+    for pod in pods.iter().filter(|pod| !is_deleted(pod)) {
+        let mut freed = Draft::of(pod);
+        freed.retain("finalizers", |name| name != TRACKING);
+        job.delete(&freed.object().with_revision(pod.revision()));
+    }
+}
+
+/// Deletes and creates pods until as many run as should, each index in one of them.
+pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]) {
+    let spec = job.spec;
+    let wanted = wanted(spec, tally.succeeded + tally.given_up.len());
+    let mut active = pods.to_vec();
+    active.retain(|pod| holds_place(spec, pod) && !is_replaced(spec, pod));
+    active.sort_by_key(|pod| (is_deleted(pod), !is_ready(pod), pod.meta().created));
+    let (mut taken, mut count) = (BTreeSet::new(), 0);
+    for pod in active {
+        let is_useful = !tally.is_indexed()
+            || tally
+                .open_index(pod)
+                .is_some_and(|index| taken.insert(index));
+        if is_useful && count < wanted {
+            count += 1;
+        } else {
+            dismiss(job, &[pod]);
+        }
+    }
+    // The pods of a work queue stop coming with the first success.
+    if count >= wanted || (spec["completions"].is_null() && tally.succeeded > 0) {
+        return;
+    }
+    for (index, until) in back_off(spec, tally, pods) {
+        match index {
+            _ if job.is_due(until) => {}
+            Some(index) => drop(taken.insert(index)),
+            None => return,
+        }
+    }
+    let next = |from: usize| Some(tally.given_up.gap_from(tally.completed.gap_from(from)));
+    let mut open = std::iter::successors(next(0), |index| next(index + 1))
+        .take_while(|index| Some(*index) < number(spec, "completions"))
+        .filter(|index| !taken.contains(index) && !tally.completed.contains(*index));
+    for _ in count..wanted {
+        let pod = match tally.is_indexed() {
+            true => open.next().map(|index| indexed(job, tally, index)),
+            false => Some(job.next_pod("")),
+        };
+        if pod.and_then(|pod| job.create(tracked(pod))).is_none() {
+            break;
+        }
+    }
+}
+
+/// Until when failures hold new pods back: those of an index, or with `None` all.
+fn back_off(spec: &Value, tally: &Tally<'_>, pods: &[&Object]) -> Vec<(Option<usize>, Millis)> {
+    let in_phase = |phase| {
+        pods.iter().filter(move |pod| {
+            !is_deleted(pod) && pod.pod().is_some_and(|view| view.phase == phase)
+        })
+    };
+    let last_success = in_phase(Phase::Succeeded)
+        .map(|pod| pod.meta().created)
+        .max();
+    let is_by_index = spec["backoffLimitPerIndex"].is_number();
+    let mut failures: BTreeMap<Option<usize>, (u32, Millis)> = BTreeMap::new();
+    for pod in in_phase(Phase::Failed) {
+        let index = tally.open_index(pod).filter(|_| is_by_index);
+        if index.is_some() || (!is_by_index && Some(pod.meta().created) >= last_success) {
+            let value = pod.to_value();
+            let ends = containers(&value)
+                .filter_map(|one| Millis::parse(text(one, "/state/terminated/finishedAt")));
+            let (count, last) = failures.entry(index).or_default();
+            *count += 1;
+            *last = ends.fold(pod.meta().created.max(*last), Millis::max);
+        }
+    }
+    let delay = |count: u32| (BACK_OFF * 2_u32.saturating_pow(count - 1)).min(BACK_OFF_MAX);
+    failures
+        .into_iter()
+        .map(|(index, (count, last))| (index, last.after(delay(count))))
+        .collect()
+}
+
+fn tracked(pod: Draft) -> Draft {
+    let finalizers = items(&pod.value, "/metadata/finalizers").iter().cloned();
+    let finalizers = finalizers.chain([TRACKING.into()]).collect();
+    pod.with_meta("finalizers", finalizers)
+}
+
+/// A pod that finds its index in its labels, annotations, host name and environment.
+fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
+    const VARIABLE: &str = "JOB_COMPLETION_INDEX";
+    let mut pod = job
+        .next_pod(&format!("{index}-"))
+        .with_label(INDEX, &index.to_string());
+    pod.annotate(INDEX, Some(&index.to_string()));
+    if job.spec["backoffLimitPerIndex"].is_number() {
+        let failures = tally.failures.get(&index).unwrap_or(&0).to_string();
+        pod.annotate(
+            "batch.kubernetes.io/job-index-failure-count",
+            Some(&failures),
+        );
+    }
+    let spec = &mut pod.value["spec"];
+    spec["hostname"] = format!("{}-{index}", job.owner.key().name).into();
+    for list in ["initContainers", "containers"] {
+        for container in spec
+            .get_mut(list)
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+        {
+            let mut env = items(container, "/env").to_vec();
+            if env.iter().all(|variable| variable["name"] != VARIABLE) {
+                env.insert(0, json!({"name": VARIABLE, "value": index.to_string()}));
+            }
+            container["env"] = env.into();
+        }
+    }
+    pod
+}

@@ -1,0 +1,152 @@
+//! Whether a Job has succeeded or failed, in Kubernetes' words. The verdict comes first, as the condition
+//! `SuccessCriteriaMet` or `FailureTarget`; `Complete` or `Failed` follows when its pods have ended.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{flag, int, items, text};
+use skiff_api::{Millis, Object};
+
+use super::tally::{Tally, containers};
+use super::{holds, number};
+use crate::event::Severity;
+use crate::indexes::Indexes;
+use crate::plan::condition::{self, Condition};
+use crate::plan::workload::Workload;
+
+const SUCCESS: &str = "SuccessCriteriaMet";
+const FAILURE: &str = "FailureTarget";
+
+/// A reason and a message.
+type Why = (&'static str, String);
+
+/// Writes the verdict down if there is a new one. Returns whether the Job has one.
+pub(super) fn reach(job: &mut Workload<'_>, tally: &Tally<'_>, running: &[&Object]) -> bool {
+    if [SUCCESS, FAILURE]
+        .iter()
+        .any(|kind| holds(&job.draft.value, kind).is_some())
+    {
+        return true;
+    }
+    let failed = failure(job.spec, tally, running).map(|why| (FAILURE, why));
+    // Work that is done stays done, however late a leader looks at it.
+    let verdict = failed.or_else(|| Some((SUCCESS, success(job.spec, tally, running)?)));
+    let Some((kind, (reason, message))) = verdict.or_else(|| Some((FAILURE, overdue(job)?))) else {
+        return false;
+    };
+    set(
+        job,
+        &Condition {
+            kind,
+            status: "True",
+            reason,
+            message: &message,
+        },
+    );
+    true
+}
+
+/// Ends a Job that has a verdict.
+pub(super) fn conclude(job: &mut Workload<'_>) {
+    let value = &job.draft.value;
+    let verdict = holds(value, FAILURE)
+        .or(holds(value, SUCCESS))
+        .cloned()
+        .unwrap_or_default();
+    let (reason, message) = (text(&verdict, "/reason"), text(&verdict, "/message"));
+    let kind = if verdict["type"] == SUCCESS {
+        job.report("completionTime", Some(job.now().rfc3339()));
+        job.note(Severity::Normal, "Completed", "Job completed");
+        "Complete"
+    } else {
+        job.note(Severity::Warning, reason, message);
+        "Failed"
+    };
+    set(
+        job,
+        &Condition {
+            kind,
+            status: "True",
+            reason,
+            message,
+        },
+    );
+}
+
+fn set(job: &mut Workload<'_>, condition: &Condition<'_>) {
+    condition::set(&mut job.draft.value["status"], condition, job.stamper.at());
+}
+
+fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+    let (limit, given_up) = (
+        number(spec, "backoffLimit").unwrap_or(usize::MAX),
+        tally.given_up.len(),
+    );
+    let (reason, message) = if let Some(why) = &tally.fatal {
+        ("PodFailurePolicy", why.as_str())
+    } else if tally.failed > limit || restarts(spec, running) >= limit.max(1) {
+        (
+            "BackoffLimitExceeded",
+            "Job has reached the specified backoff limit",
+        )
+    } else if number(spec, "maxFailedIndexes").is_some_and(|most| given_up > most) {
+        (
+            "MaxFailedIndexesExceeded",
+            "Job has exceeded the specified maximal number of failed indexes",
+        )
+    } else if given_up > 0 && Some(given_up + tally.succeeded) >= number(spec, "completions") {
+        ("FailedIndexes", "Job has failed indexes")
+    } else {
+        return None;
+    };
+    Some((reason, message.to_owned()))
+}
+
+/// How often containers were restarted in place.
+fn restarts(spec: &Value, running: &[&Object]) -> usize {
+    let pods = running
+        .iter()
+        .filter(|_| spec["template"]["spec"]["restartPolicy"] == "OnFailure");
+    let of = |pod: &&Object| {
+        containers(&pod.to_value())
+            .filter_map(|one| number(one, "restartCount"))
+            .sum::<usize>()
+    };
+    pods.map(of).sum()
+}
+
+fn success(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> {
+    let is_met = |rule: &Value| {
+        let among = rule["succeededIndexes"].as_str().and_then(Indexes::parse);
+        let has = among
+            .as_ref()
+            .map_or(tally.succeeded, |among| among.shared(&tally.completed));
+        number(rule, "succeededCount")
+            .or(among.map(|among| among.len()))
+            .is_some_and(|needed| has >= needed)
+    };
+    if let Some(place) = items(spec, "/successPolicy/rules").iter().position(is_met) {
+        return Some(("SuccessPolicy", format!("Matched rules at index {place}")));
+    }
+    let is_done = match number(spec, "completions") {
+        Some(completions) => tally.succeeded >= completions,
+        None => tally.succeeded > 0 && running.iter().all(|pod| super::is_deleted(pod)),
+    };
+    is_done.then(|| {
+        (
+            "CompletionsReached",
+            "Reached expected number of succeeded pods".to_owned(),
+        )
+    })
+}
+
+fn overdue(job: &mut Workload<'_>) -> Option<Why> {
+    job.spec
+        .get("activeDeadlineSeconds")
+        .filter(|_| !flag(job.spec, "/suspend"))?;
+    let life = Duration::from_secs(int(job.spec, "/activeDeadlineSeconds").unsigned_abs());
+    let begun = Millis::parse(text(&job.draft.value, "/status/startTime"))?;
+    let message = "Job was active longer than specified deadline";
+    job.is_due(begun.after(life))
+        .then(|| ("DeadlineExceeded", message.to_owned()))
+}

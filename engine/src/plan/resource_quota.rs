@@ -1,0 +1,47 @@
+//! Reports in a ResourceQuota's status how much of it is used. `quota.rs` enforces it.
+
+use skiff_api::{Key, Kind, Object};
+
+use super::workload::has_ended;
+use super::{Controller, Plan, all};
+use crate::quota::Quota;
+use crate::{Change, State};
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "resource_quota",
+    wakes,
+    resync: |state| all(state, Kind::ResourceQuota),
+    plan: |state, key, _| {
+        let report = state
+            .get(key)
+            .and_then(|quota| Quota::read(state, quota, &|_| true).report().write());
+        Plan {
+            writes: report.into_iter().collect(),
+            again_at: None,
+        }
+    },
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let key = change.key();
+    let weight = |pod: &Object| {
+        (
+            has_ended(pod),
+            pod.pod().map(|view| view.lost),
+            pod.meta().generation,
+        )
+    };
+    let matters = match (key.kind, &change.was, &change.now) {
+        (Kind::Event, ..) => false,
+        (Kind::Pod, Some(was), Some(now)) => weight(was) != weight(now),
+        (Kind::ResourceQuota | Kind::Service | Kind::PersistentVolumeClaim, ..) => true,
+        (_, was, now) => was.is_none() || now.is_none(),
+    };
+    if !matters {
+        return Vec::new();
+    }
+    state
+        .list(Kind::ResourceQuota, Some(&key.namespace))
+        .map(|quota| quota.key().clone())
+        .collect()
+}

@@ -1,0 +1,117 @@
+//! The claims of a StatefulSet's pods: made of `volumeClaimTemplates`, and owned as
+//! `persistentVolumeClaimRetentionPolicy` says. The garbage collector deletes them with their owner.
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, entries, items, name, namespace, text};
+use skiff_api::{Key, Kind, Object};
+
+use super::{Members, ordinal};
+use crate::plan::workload::{Workload, is_deleted};
+use crate::{Draft, State, kinds};
+
+const CLAIM: Kind = Kind::PersistentVolumeClaim;
+
+/// Gives a new pod its volumes, and creates and returns the claims that are missing. With `None` the pod
+/// has to wait.
+pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Object>> {
+    let mut made = Vec::new();
+    for template in items(set.spec, "/volumeClaimTemplates") {
+        let key = Key::new(
+            CLAIM,
+            namespace(pod),
+            &format!("{}-{}", name(template), name(pod)),
+        );
+        let is_predecessor =
+            |owner: &skiff_api::Owner| &*owner.kind == "Pod" && &*owner.name == name(pod);
+        match set.state.get(&key) {
+            Some(claim) if is_deleted(claim) || claim.meta().owners.iter().any(is_predecessor) => {
+                set.refuse(format!(
+                    "persistentvolumeclaim {} is being deleted",
+                    key.name
+                ));
+                return None;
+            }
+            Some(_) => {}
+            None => {
+                let mut claim = Draft::new(CLAIM, &key.namespace, &key.name, set.stamper)
+                    .with_template(template);
+                for (label, value) in entries(set.spec, "/selector/matchLabels") {
+                    claim = claim.with_label(label, text(value, ""));
+                }
+                (kinds::rules(CLAIM).default)(&mut claim.value);
+                made.push(set.create(claim.with("status", json!({"phase": "Pending"})))?);
+            }
+        }
+    }
+    let name = name(pod).to_owned();
+    kinds::mount_claims(set.spec, pod, &name);
+    Some(made)
+}
+
+/// Gives each claim the owner that the policy asks for. Returns whether all had it already.
+pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool {
+    let policy = &set.spec["persistentVolumeClaimRetentionPolicy"];
+    let (key, before) = (set.owner.key(), set.plan.writes.len());
+    for template in items(set.spec, "/volumeClaimTemplates") {
+        let prefix = format!("{}-{}", name(template), key.name);
+        for claim in set.state.list(CLAIM, Some(&key.namespace)) {
+            let Some(ordinal) = ordinal(&prefix, &claim.key().name) else {
+                continue;
+            };
+            let pod = members.pods.get(&ordinal).copied();
+            let goes_with_pod =
+                policy["whenScaled"] == "Delete" && !members.wanted.contains(&ordinal);
+            let wanted = pod
+                .filter(|_| goes_with_pod)
+                .or((policy["whenDeleted"] == "Delete").then_some(set.owner));
+            let had = claim.meta().controller().map(|owner| &owner.uid);
+            // A claim that no pod of the set uses is not taken over: its name may be a coincidence.
+            let is_ours = had.map_or(pod.is_some(), |uid| {
+                pod.into_iter()
+                    .chain([set.owner])
+                    .any(|one| one.meta().uid == *uid)
+            });
+            if is_ours && had != wanted.map(|owner| &owner.meta().uid) {
+                let draft = had.into_iter().fold(Draft::of(claim), Draft::released_by);
+                set.plan
+                    .change(wanted.into_iter().fold(draft, Draft::owned_by));
+            }
+        }
+    }
+    set.plan.writes.len() == before
+}
+
+/// Whether a successor of a new pod could run on another node. Fencing any other pod would stop it for nothing.
+pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
+    let is_pinned = |volume: &Value| {
+        let key = Key::new(
+            CLAIM,
+            namespace(pod),
+            text(volume, "/persistentVolumeClaim/claimName"),
+        );
+        let claim = state
+            .get(&key)
+            .or_else(|| made.iter().find(|claim| *claim.key() == key));
+        !key.name.is_empty() && claim.is_none_or(|claim| is_local(state, &claim.to_value()))
+    };
+    state.list(Kind::Node, None).nth(1).is_some()
+        && text(pod, "/spec/nodeName").is_empty()
+        && pod["spec"]["nodeSelector"]["kubernetes.io/hostname"].is_null()
+        && !items(pod, "/spec/volumes").iter().any(is_pinned)
+}
+
+/// Whether a claim's data is on one node, or will be.
+fn is_local(state: &State, claim: &Value) -> bool {
+    if let Some(volume) = state.get(&Key::cluster(
+        Kind::PersistentVolume,
+        text(claim, "/spec/volumeName"),
+    )) {
+        return volume.to_value()["spec"]["nodeAffinity"].is_object();
+    }
+    let is_its = |class: &Value| match claim["spec"]["storageClassName"].as_str() {
+        Some(named) => name(class) == named,
+        None => annotation(class, "storageclass.kubernetes.io/is-default-class") == "true",
+    };
+    let mut classes = state.list(Kind::StorageClass, None).map(Object::to_value);
+    classes.any(|class| is_its(&class) && class["volumeBindingMode"] == "WaitForFirstConsumer")
+}

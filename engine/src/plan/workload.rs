@@ -1,0 +1,313 @@
+//! What all controllers share that make pods of a template: finding their pods, admitting new ones,
+//! deleting, and saying so. Which pods there should be is each controller's own decision.
+
+mod pods;
+pub(super) mod reload;
+pub(super) mod revisions;
+pub(super) mod template;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, LabelSelector, Millis, Object};
+
+use super::condition::{self, Condition, REPLICA_FAILURE};
+use super::{
+    Plan, claim, controllers_of, daemon_set, deletion, is_open, job, mentions, replica_set,
+    stateful_set,
+};
+use crate::event::{Note, Severity};
+use crate::quota::Quotas;
+use crate::{Change, Draft, Stamper, State, kinds, pod_security};
+
+/// Pods made or deleted by one command: its bytes must fit a log entry and its apply must not
+/// hold up other writers. The next pass does the rest.
+pub(super) const BURST: usize = 500;
+/// A pod that failed sooner than this after it was made keeps its place until then: what fails at
+/// once would otherwise be made again as fast as the cluster can.
+pub(super) const BACK_OFF: Duration = Duration::from_secs(10);
+/// One event for each pod up to this many in a pass; beyond it, one for all the rest.
+pub(super) const NOTES: usize = 10;
+
+/// A workload in the middle of a pass.
+pub(super) struct Workload<'a> {
+    pub(super) state: &'a State,
+    pub(super) owner: &'a Object,
+    /// The owner's `spec`.
+    pub(super) spec: &'a Value,
+    /// The owner as it will be.
+    pub(super) draft: Draft,
+    pub(super) stamper: &'a mut Stamper,
+    pub(super) plan: Plan,
+    selector: LabelSelector,
+    /// What a webhook has said against the next pod.
+    denial: Option<&'a str>,
+    /// Why a pod could not be made in this pass.
+    refusal: Option<String>,
+    /// Read when the first pod is made.
+    quotas: Option<Quotas>,
+    /// Draws the names of new pods.
+    names: Stamper,
+    created: Vec<Object>,
+    deleted: Vec<Object>,
+}
+
+/// Plans a workload of any kind. With a webhook's `denial` it makes no pods, and its status says why.
+pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    let Some(owner) = state.get(key) else {
+        return plan;
+    };
+    let draft = Draft::of(owner);
+    let Some(selector) = selector(&draft.value) else {
+        return plan;
+    };
+    let pods = claim::claim(state, owner, &selector, Kind::Pod, &mut plan);
+    if matches!(key.kind, Kind::StatefulSet | Kind::DaemonSet) {
+        claim::claim(state, owner, &selector, Kind::ControllerRevision, &mut plan);
+        plan.writes.extend(reload::plan(state, owner, stamper));
+    }
+    if !plan.writes.is_empty() {
+        plan.look_again(stamper.at());
+        return plan;
+    }
+    let spec = draft.value["spec"].clone();
+    let mut workload = Workload {
+        state,
+        owner,
+        spec: &spec,
+        draft,
+        stamper,
+        plan,
+        selector,
+        denial,
+        refusal: None,
+        quotas: None,
+        names: pods::names(owner, &pods),
+        created: Vec::new(),
+        deleted: Vec::new(),
+    };
+    match key.kind {
+        Kind::Job => return job::decide(workload, &pods),
+        Kind::StatefulSet => stateful_set::decide(&mut workload, &pods),
+        Kind::DaemonSet => daemon_set::decide(&mut workload, &pods),
+        _ => replica_set::decide(&mut workload, &pods),
+    }
+    workload.draft.value["status"]["observedGeneration"] = owner.meta().generation.into();
+    let (mut plan, draft) = workload.finish();
+    plan.change(draft);
+    plan
+}
+
+/// [`workload`] as the plan of a controller.
+pub(super) fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    workload(state, key, None, stamper)
+}
+
+/// The workloads of a kind that a change concerns.
+pub(super) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
+    let object = change.object();
+    let namespace = Some(&*object.key().namespace);
+    let refused = |namespace| {
+        let all = state.list(kind, namespace);
+        all.filter(|one| mentions(one, REPLICA_FAILURE))
+            .map(|one| one.key().clone())
+            .collect()
+    };
+    match object.kind() {
+        own if own == kind => vec![object.key().clone()],
+        Kind::Pod if object.meta().controller().is_none() => adopters(state, kind, object),
+        Kind::Pod | Kind::ControllerRevision => controllers_of(change, kind).collect(),
+        Kind::Namespace => refused(Some(&object.key().name)),
+        Kind::PriorityClass => refused(None),
+        Kind::ConfigMap if *object.key() == pod_security::config_key() => refused(None),
+        Kind::LimitRange | Kind::ResourceQuota | Kind::ServiceAccount => refused(namespace),
+        _ => Vec::new(),
+    }
+}
+
+/// The objects of a kind that would adopt an orphan.
+pub(super) fn adopters(state: &State, kind: Kind, orphan: &Object) -> Vec<Key> {
+    let all = state.list(kind, Some(&orphan.key().namespace));
+    all.filter(|one| selects(one, orphan))
+        .map(|one| one.key().clone())
+        .collect()
+}
+
+/// A workload's selector. An empty one selects nothing here.
+pub(super) fn selector(workload: &Value) -> Option<LabelSelector> {
+    let selector = LabelSelector::from_json(&kinds::pod_selector(workload)).ok()?;
+    (!selector.is_empty()).then_some(selector)
+}
+
+fn selects(owner: &Object, object: &Object) -> bool {
+    selector(&owner.to_value()).is_some_and(|selector| selector.matches(&object.meta().labels))
+}
+
+/// Whether a workload would count a pod as its own.
+#[must_use]
+pub fn is_claimed_by(owner: &Object, pod: &Object) -> bool {
+    let controller = pod.meta().controller();
+    controller.is_some_and(|found| found.uid == owner.meta().uid) && selects(owner, pod)
+}
+
+/// Kubernetes' name for the controller of a kind, in events.
+pub(super) fn source(kind: Kind) -> String {
+    format!(
+        "{}-controller",
+        kind.info().singular.trim_end_matches("controller")
+    )
+}
+
+pub(super) fn is_deleted(object: &Object) -> bool {
+    object.meta().deletion.is_some()
+}
+
+pub(super) fn is_ready(pod: &Object) -> bool {
+    !is_deleted(pod) && pod.pod().is_some_and(|view| view.ready)
+}
+
+pub(super) fn has_ended(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.phase.is_terminal())
+}
+
+/// Whether a pod's containers may be running. A deletion without grace says that they are not.
+pub(super) fn may_run(pod: &Object) -> bool {
+    !has_ended(pod)
+        && pod
+            .meta()
+            .deletion
+            .is_none_or(|deletion| !deletion.grace.is_zero())
+}
+
+impl Workload<'_> {
+    pub(super) fn now(&self) -> Millis {
+        self.stamper.at()
+    }
+
+    /// Whether it may make and delete pods: neither it nor its namespace is being deleted.
+    pub(super) fn is_acting(&self) -> bool {
+        !is_deleted(self.owner) && is_open(self.state, &self.owner.key().namespace)
+    }
+
+    /// Whether a time has come. If not, the workload is planned again then.
+    pub(super) fn is_due(&mut self, at: Millis) -> bool {
+        if at > self.now() {
+            self.plan.look_again(at);
+        }
+        at <= self.now()
+    }
+
+    /// Whether a pod has been ready for `minReadySeconds`.
+    pub(super) fn is_available(&mut self, pod: &Object) -> bool {
+        let settle = Duration::from_secs(self.spec["minReadySeconds"].as_u64().unwrap_or(0));
+        let since = pod.pod().and_then(|view| view.ready_since);
+        is_ready(pod)
+            && (settle.is_zero() || since.is_none_or(|since| self.is_due(since.after(settle))))
+    }
+
+    /// Whether a pod that has ended is old enough to be replaced.
+    pub(super) fn may_replace(&mut self, pod: &Object) -> bool {
+        self.is_due(pod.meta().created.after(BACK_OFF))
+    }
+
+    /// Deletes a pod with its own grace.
+    pub(super) fn delete(&mut self, pod: &Object) {
+        if self.deleted.len() >= BURST {
+            self.plan.look_again(self.now());
+        } else if let Some(write) = deletion::delete_pod(self.state, pod, self.stamper) {
+            self.plan.writes.push(write);
+            self.deleted.push(pod.clone());
+        }
+    }
+
+    /// Writes a count into the status. Zero is written as nothing, as Kubernetes does.
+    pub(super) fn count(&mut self, field: &str, number: usize) {
+        self.report(field, (number > 0).then_some(number));
+    }
+
+    /// Sets or removes a field of the status.
+    pub(super) fn report(&mut self, field: &str, value: Option<impl Into<Value>>) {
+        let status = crate::admit::entry(&mut self.draft.value, "status");
+        match value {
+            Some(value) => status.insert(field.into(), value.into()),
+            None => status.remove(field),
+        };
+    }
+
+    /// Sets a condition, with an event of the same words if they are news.
+    pub(super) fn declare(&mut self, severity: Severity, condition: &Condition<'_>) {
+        let now = self.now();
+        let status = &mut self.draft.value["status"];
+        let known = condition::find(status, condition.kind);
+        if known.is_some_and(|known| known["message"] == condition.message) {
+            return;
+        }
+        condition::set(status, condition, now);
+        let prefix = if condition.kind == REPLICA_FAILURE {
+            "Error creating: "
+        } else {
+            ""
+        };
+        self.note(
+            severity,
+            condition.reason,
+            &format!("{prefix}{}", condition.message),
+        );
+    }
+
+    /// Records an event about the workload.
+    pub(super) fn note(&mut self, severity: Severity, reason: &str, message: &str) {
+        let note = Note {
+            about: self.owner,
+            severity,
+            reason,
+            message,
+            source: &source(self.owner.kind()),
+        };
+        self.plan.note(self.state, &note, self.stamper);
+    }
+
+    /// Says what was made, deleted and refused. The owner's draft is left for the caller to write.
+    pub(super) fn finish(mut self) -> (Plan, Draft) {
+        let (created, deleted) = (
+            std::mem::take(&mut self.created),
+            std::mem::take(&mut self.deleted),
+        );
+        self.tell("SuccessfulCreate", "Created", &created);
+        self.tell("SuccessfulDelete", "Deleted", &deleted);
+        match &self.refusal.take() {
+            Some(message) => {
+                let failure = Condition {
+                    kind: REPLICA_FAILURE,
+                    status: "True",
+                    reason: "FailedCreate",
+                    message,
+                };
+                self.declare(Severity::Warning, &failure);
+            }
+            None => condition::remove(&mut self.draft.value["status"], REPLICA_FAILURE),
+        }
+        (self.plan, self.draft)
+    }
+
+    fn tell(&mut self, reason: &str, verb: &str, pods: &[Object]) {
+        let single = if pods.len() > NOTES { NOTES - 1 } else { NOTES };
+        for pod in pods.iter().take(single) {
+            self.note(
+                Severity::Normal,
+                reason,
+                &format!("{verb} pod: {}", pod.key().name),
+            );
+        }
+        if pods.len() > single {
+            let message = format!(
+                "(combined from similar events): {verb} {} pods",
+                pods.len() - single
+            );
+            self.note(Severity::Normal, reason, &message);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Pods made of a workload's template, and their admission.
+//!
+//! A generated name follows from the workload and the pods that were seen. A plan that runs twice on the
+//! same sight, on whatever server, proposes the same pods and not twice as many.
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Object, Status, json};
+
+use super::{BURST, Workload, reload};
+use crate::kinds::{self, limits};
+use crate::quota::Quotas;
+use crate::stamp::digest;
+use crate::{Draft, Stamper, Write, pod_security, priority, service_account};
+
+/// With five letters behind it, the longest name that can be a pod's host name.
+const PREFIX_MAX: usize = 58;
+
+/// What draws the names of the next pods of a workload that has these.
+pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
+    let revision = owner.revision().0.to_le_bytes();
+    let uids = seen.iter().map(|pod| pod.meta().uid.as_str().as_bytes());
+    let sight = [owner.meta().uid.as_str().as_bytes(), &revision]
+        .into_iter()
+        .chain(uids);
+    Stamper::new(owner.meta().created, digest(sight))
+}
+
+impl Workload<'_> {
+    /// A pod of the current template, named after the workload, an `infix` and five letters.
+    pub(in crate::plan) fn next_pod(&mut self, infix: &str) -> Draft {
+        let owner = self.owner.key();
+        let base = format!("{}-", owner.name);
+        let prefix = format!(
+            "{}{infix}",
+            base.get(..PREFIX_MAX - infix.len()).unwrap_or(&base)
+        );
+        loop {
+            let key = Key::new(
+                Kind::Pod,
+                &owner.namespace,
+                &format!("{prefix}{}", self.names.suffix()),
+            );
+            if self.state.get(&key).is_none() && self.created.iter().all(|pod| *pod.key() != key) {
+                let pod = self.pod(&self.spec["template"], &key.name);
+                return pod.with_meta("generateName", prefix.into());
+            }
+        }
+    }
+
+    /// A pod of a template.
+    pub(in crate::plan) fn pod(&mut self, template: &Value, name: &str) -> Draft {
+        let mut pod = Draft::new(Kind::Pod, &self.owner.key().namespace, name, self.stamper)
+            .owned_by(self.owner)
+            .with_template(template);
+        reload::use_copies(&mut pod.value);
+        pod
+    }
+
+    /// Admits and creates a pod or a claim. With `None` no more can be created in this pass.
+    pub(in crate::plan) fn create(&mut self, draft: Draft) -> Option<Object> {
+        if self.created.len() >= BURST {
+            self.plan.look_again(self.now());
+            return None;
+        }
+        let object = self.admit(draft).map_err(|why| self.refuse(why)).ok()?;
+        self.plan.writes.push(Write::create(object.clone()));
+        if object.kind() == Kind::Pod {
+            self.created.push(object.clone());
+        }
+        Some(object)
+    }
+
+    /// Says in the status why a pod cannot be made.
+    pub(in crate::plan) fn refuse(&mut self, why: String) {
+        self.refusal.get_or_insert(why);
+    }
+
+    fn admit(&mut self, mut draft: Draft) -> Result<Object, String> {
+        let (state, namespace) = (self.state, &self.owner.key().namespace);
+        // The same words for each pod: the condition is written once.
+        let generated = draft.value["metadata"]["generateName"].as_str();
+        let name = generated.unwrap_or(json::name(&draft.value)).to_owned();
+        let forbidden = |kind, why: String| Status::forbidden(kind, &name, &why).message;
+        if draft.value["kind"] == "Pod" {
+            let pod = &mut draft.value;
+            limits::admit_template(state, namespace, &name, pod)
+                .map_err(|status| status.message)?;
+            let why = service_account::refusal(state, namespace, pod)
+                .or_else(|| priority::refusal(state, pod))
+                .or_else(|| pod_security::refusal(state, namespace, pod));
+            let why = why
+                .map(|why| forbidden(Kind::Pod, why))
+                .or(self.denial.map(str::to_owned));
+            why.map_or(Ok(()), Err)?;
+            kinds::complete_pod(state, namespace, pod);
+        } else {
+            limits::admit_claim(state, namespace, &name, &draft.value)
+                .map_err(|status| status.message)?;
+        }
+        let object = draft.object();
+        if object.kind() == Kind::Pod && !self.selector.matches(&object.meta().labels) {
+            return Err(forbidden(
+                Kind::Pod,
+                "`selector` does not match the labels that it gets".into(),
+            ));
+        }
+        let quotas = self
+            .quotas
+            .get_or_insert_with(|| Quotas::read(state, namespace));
+        quotas
+            .take(None, &object)
+            .map_err(|why| forbidden(object.kind(), why))?;
+        Ok(object)
+    }
+}

@@ -1,0 +1,152 @@
+//! Rolls a workload when a ConfigMap or a Secret of its pods changes, if it has the annotation [`RELOAD`].
+//!
+//! Pods read immutable copies. An annotation of the template names them, so new content is a new
+//! revision, and an old revision has its old content.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use skiff_api::{Key, Kind, Object, json};
+
+use crate::admit::entry;
+use crate::kinds::RELOAD;
+use crate::plan::{dependents, is_open, mentions};
+use crate::stamp::{digest, letters};
+use crate::{Change, Draft, Stamper, State, Write, config_references};
+
+/// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
+const COPIES: &str = "skiff.io/config-copies";
+/// The annotations of a copy: its original, and the revision at which that last got this content.
+const ORIGINAL: &str = "skiff.io/copy-of";
+const TAKEN: &str = "skiff.io/copied-at";
+const CONTENT: [&str; 2] = ["data", "binaryData"];
+
+type Copies = BTreeMap<String, String>;
+
+fn copies(template: &Value) -> Copies {
+    serde_json::from_str(json::annotation(template, COPIES)).unwrap_or_default()
+}
+
+/// Makes a new pod read the copies that its template names.
+pub(super) fn use_copies(pod: &mut Value) {
+    let copies = copies(pod);
+    if copies.is_empty() {
+        return;
+    }
+    for (kind, pointer) in config_references(pod) {
+        let copy = copies.get(&format!("{kind}/{}", json::text(pod, &pointer)));
+        if let (Some(copy), Some(name)) = (copy, pod.pointer_mut(&pointer)) {
+            *name = copy.as_str().into();
+        }
+    }
+}
+
+/// The workloads of a kind that a changed ConfigMap or Secret may roll.
+pub(in crate::plan) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
+    let key = change.key();
+    let all = state.list(kind, Some(&key.namespace));
+    all.filter(|one| mentions(one, RELOAD) && mentions(one, &key.name))
+        .map(|one| one.key().clone())
+        .collect()
+}
+
+/// The group of writes that brings a workload's copies up to date; `None` if they are.
+pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
+    let namespace = &owner.key().namespace;
+    let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
+    if !is_concerned || super::is_deleted(owner) || !is_open(state, namespace) {
+        return None;
+    }
+    let mut draft = Draft::of(owner);
+    let is_on = json::annotation(&draft.value, RELOAD) == "true";
+    let template = &mut draft.value["spec"]["template"];
+    let named = config_references(template).into_iter().filter(|_| is_on);
+    let named: BTreeSet<Key> = named
+        .map(|(kind, at)| Key::new(kind, namespace, json::text(template, &at)))
+        .collect();
+    let (before, mut after) = (copies(template), Copies::new());
+    let (mut writes, mut current) = (Vec::new(), BTreeSet::new());
+    for key in named {
+        let label = format!("{}/{}", key.kind, key.name);
+        let exists = |name: &&String| state.get(&Key::new(key.kind, namespace, name)).is_some();
+        let mut chosen = before.get(&label).filter(exists).cloned();
+        if let Some(original) = state.get(&key) {
+            let (name, write) = copy(state, owner, original, stamper);
+            // Without news the template keeps its copy: it may have been rolled back.
+            chosen = chosen.filter(|_| write.is_none()).or(Some(name.clone()));
+            current.insert(name);
+            writes.extend(write);
+        }
+        after.extend(chosen.map(|name| (label, name)));
+    }
+    if after != before {
+        let annotations = entry(&mut template["metadata"], "annotations");
+        annotations.remove(COPIES);
+        if !after.is_empty() {
+            annotations.insert(COPIES.into(), serde_json::json!(after).to_string().into());
+        }
+    }
+    writes.extend(
+        unused(state, owner)
+            .filter(|copy| !current.contains(&*copy.key().name))
+            .map(Write::remove),
+    );
+    draft.write().into_iter().chain(writes).reduce(Write::and)
+}
+
+/// The name of the copy of an object's content, and the write that makes it the newest copy.
+fn copy(
+    state: &State,
+    owner: &Object,
+    original: &Object,
+    stamper: &mut Stamper,
+) -> (String, Option<Write>) {
+    let (key, value) = (original.key(), original.to_value());
+    let owned = dependents(state, owner, key.kind).map(|copy| (copy, copy.to_value()));
+    let mut known: Vec<_> = owned
+        .filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name)
+        .collect();
+    known.sort_by_key(|(_, copy)| json::annotation(copy, TAKEN).parse::<u64>().ok());
+    let same = known
+        .iter()
+        .rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));
+    let taken = state.revision().to_string();
+    let mut draft = match same {
+        Some(place) if place + 1 == known.len() => {
+            return (known[place].0.key().name.to_string(), None);
+        }
+        Some(place) => Draft::of(known[place].0),
+        None => {
+            // A hash of the content would tell of a Secret to whoever reads the pod.
+            let hash = digest([
+                owner.meta().uid.as_str().as_bytes(),
+                key.name.as_bytes(),
+                taken.as_bytes(),
+            ]);
+            let name = format!("{:.242}-{}", key.name, letters(hash, 10));
+            let mut copy = Draft::new(key.kind, &key.namespace, &name, stamper).owned_by(owner);
+            for field in CONTENT.into_iter().filter(|field| value[field].is_object()) {
+                copy.value[field] = value[field].clone();
+            }
+            (crate::kinds::rules(key.kind).default)(&mut copy.value);
+            copy.with("immutable", true.into())
+        }
+    };
+    draft.annotate(ORIGINAL, Some(&key.name));
+    draft.annotate(TAKEN, Some(&taken));
+    (json::name(&draft.value).to_owned(), draft.write())
+}
+
+/// The copies that neither the workload nor one of its revisions names.
+fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a Object> {
+    let of = move |kinds: [Kind; 2]| {
+        kinds
+            .into_iter()
+            .flat_map(move |kind| dependents(state, owner, kind))
+    };
+    of([Kind::ConfigMap, Kind::Secret]).filter(move |copy| {
+        let mut users = of([Kind::ReplicaSet, Kind::ControllerRevision]).chain([owner]);
+        !users.any(|user| mentions(user, &copy.key().name))
+            && !json::annotation(&copy.to_value(), ORIGINAL).is_empty()
+    })
+}

@@ -1,0 +1,128 @@
+//! The templates that a StatefulSet or a DaemonSet has had, as ControllerRevisions. `kubectl rollout undo`
+//! sends the `data` of one as a strategic merge patch.
+
+use serde_json::{Value, json};
+use skiff_api::{Key, Kind, Object, json::name};
+
+use super::{Workload, template};
+use crate::admit::map;
+use crate::{Draft, Write, kinds};
+
+/// The label of a pod that names its revision.
+pub(in crate::plan) const LABEL: &str = "controller-revision-hash";
+const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
+
+/// One template of a workload.
+#[derive(Clone)]
+pub(in crate::plan) struct Revision {
+    /// What its pods have in [`LABEL`]: its name with a StatefulSet, its hash with a DaemonSet.
+    pub(in crate::plan) label: String,
+    pub(in crate::plan) template: Value,
+    number: i64,
+    object: Object,
+}
+
+impl Revision {
+    fn read(of: Kind, object: &Object) -> Self {
+        let value = object.to_value();
+        let mut template = value["data"]["spec"]["template"].clone();
+        map(&mut template).remove("$patch");
+        let hash = object
+            .meta()
+            .labels
+            .get(LABEL)
+            .filter(|_| of == Kind::DaemonSet);
+        Self {
+            label: hash.unwrap_or(name(&value)).to_owned(),
+            template,
+            number: value["revision"].as_i64().unwrap_or(0),
+            object: object.clone(),
+        }
+    }
+
+    /// Whether a pod was made of it.
+    pub(in crate::plan) fn has(&self, pod: &Object) -> bool {
+        pod.meta().labels.get(LABEL) == Some(&self.label)
+    }
+}
+
+/// Makes the workload's template its latest revision, and removes unused ones beyond
+/// `revisionHistoryLimit`. Returns the latest, and the one that `status.currentRevision` names.
+pub(in crate::plan) fn sync(
+    set: &mut Workload<'_>,
+    pods: &[&Object],
+) -> (Revision, Option<Revision>) {
+    let kind = set.owner.kind();
+    let owned = crate::plan::dependents(set.state, set.owner, Kind::ControllerRevision);
+    let mut old: Vec<Revision> = owned.map(|object| Revision::read(kind, object)).collect();
+    old.sort_by_key(|revision| revision.number);
+    let known = old
+        .iter()
+        .rposition(|one| template::same(&one.template, &set.spec["template"]));
+    let known = known.map(|place| old.remove(place));
+    let next = old.last().map_or(0, |last| last.number).saturating_add(1);
+    let draft = match known {
+        Some(known) => Draft::of(&known.object).with("revision", next.max(known.number).into()),
+        None => make(set).with("revision", next.into()),
+    };
+    let mut latest = Revision::read(kind, &draft.clone().object());
+    latest.template = set.spec["template"].clone();
+    let current = old
+        .iter()
+        .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
+    // Nothing has checked the `data` of a revision that a client wrote.
+    let current = current.map(|place| old.remove(place)).filter(|one| {
+        let mut template = one.template.clone();
+        kinds::mount_claims(set.spec, &mut template, "0");
+        kinds::is_template(&template)
+    });
+    if set.is_acting() {
+        set.plan.change(draft);
+        let limit = set.spec["revisionHistoryLimit"]
+            .as_u64()
+            .and_then(|limit| limit.try_into().ok());
+        let unused = old
+            .iter()
+            .rev()
+            .filter(|one| !pods.iter().any(|pod| one.has(pod)));
+        set.plan.writes.extend(
+            unused
+                .skip(limit.unwrap_or(usize::MAX))
+                .map(|one| Write::remove(&one.object)),
+        );
+    }
+    (latest, current)
+}
+
+fn make(set: &mut Workload<'_>) -> Draft {
+    let (owner, mut template) = (set.owner.key(), set.spec["template"].clone());
+    let name = |hash: &str| format!("{:.242}-{hash}", owner.name);
+    let is_free = |hash: &String| {
+        set.state
+            .get(&Key::new(
+                Kind::ControllerRevision,
+                &owner.namespace,
+                &name(hash),
+            ))
+            .is_none()
+    };
+    let hash = (0..)
+        .map(|collisions| template::hash(&template, collisions))
+        .find(is_free)
+        .unwrap_or_default();
+    template["$patch"] = "replace".into();
+    let mut draft = Draft::new(
+        Kind::ControllerRevision,
+        &owner.namespace,
+        &name(&hash),
+        set.stamper,
+    )
+    .owned_by(set.owner)
+    .with_meta("labels", template["metadata"]["labels"].clone())
+    .with_label(LABEL, &hash)
+    .with("data", json!({"spec": {"template": template}}));
+    if let Some(cause) = set.draft.value["metadata"]["annotations"][CHANGE_CAUSE].as_str() {
+        draft.annotate(CHANGE_CAUSE, Some(cause));
+    }
+    draft
+}

@@ -1,0 +1,42 @@
+//! Which ConfigMaps and Secrets a pod's containers read: at the places of its spec that have that
+//! meaning, and nowhere else.
+
+use serde_json::Value;
+use skiff_api::{Kind, json};
+
+/// The pointers of all fields of a pod or a template that name a ConfigMap or a Secret. Logins for images
+/// are not among them.
+#[must_use]
+pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
+    let each =
+        |list: String| (0..json::len(pod, &list)).map(move |place| format!("{list}/{place}"));
+    let mut found = Vec::new();
+    for (kind, word, name) in [
+        (Kind::ConfigMap, "configMap", "name"),
+        (Kind::Secret, "secret", "secretName"),
+    ] {
+        for volume in each("/spec/volumes".into()) {
+            found.push((kind, format!("{volume}/{word}/{name}")));
+            found.extend(
+                each(format!("{volume}/projected/sources"))
+                    .map(|at| (kind, format!("{at}/{word}/name"))),
+            );
+        }
+        let lists = ["initContainers", "containers", "ephemeralContainers"];
+        for container in lists
+            .into_iter()
+            .flat_map(|list| each(format!("/spec/{list}")))
+        {
+            found.extend(
+                each(format!("{container}/envFrom"))
+                    .map(|at| (kind, format!("{at}/{word}Ref/name"))),
+            );
+            found.extend(
+                each(format!("{container}/env"))
+                    .map(|at| (kind, format!("{at}/valueFrom/{word}KeyRef/name"))),
+            );
+        }
+    }
+    found.retain(|(_, pointer)| !json::text(pod, pointer).is_empty());
+    found
+}
