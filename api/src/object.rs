@@ -5,6 +5,8 @@
 //! So answering a read copies bytes and encodes nothing. Before the JSON of a custom resource is a line that
 //! names its kind, so that the bytes can be read without its definition.
 
+mod bind;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;

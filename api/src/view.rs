@@ -3,6 +3,7 @@
 
 mod takes;
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -171,6 +172,10 @@ pub struct PodView {
     pub own_name: Option<(Box<str>, Box<str>)>,
     /// Ports taken on the node.
     pub host_ports: Vec<HostPort>,
+    /// `status.nominatedNodeName`.
+    pub nominated: Option<Arc<str>>,
+    /// A hash of all in `spec` that decides where it may run. It is never stored or sent.
+    pub constraints: u64,
 }
 
 /// Summary of a node.
@@ -337,7 +342,13 @@ impl PodView {
         let tolerations = items(field(pod, "spec", "tolerations")).map(Toleration::read);
         let tolerations: Vec<Toleration> = tolerations.collect();
         let node = text(field(pod, "spec", "nodeName"));
+        let requests = Requests::of_pod(&pod["spec"]);
+        let host_ports: Vec<_> = lasting(&pod["spec"])
+            .flat_map(HostPort::of_container)
+            .collect();
         Self {
+            constraints: constraints(pod, &requests, &host_ports),
+            nominated: some_text(field(pod, "status", "nominatedNodeName")).map(Into::into),
             node: (!node.is_empty()).then(|| node.into()),
             phase: Phase::parse(text(field(pod, "status", "phase"))),
             ready: ready.is_some_and(is_true),
@@ -345,7 +356,7 @@ impl PodView {
             lost: text(field(pod, "status", "reason")) == NODE_LOST,
             stays_unready: patience(&tolerations, NOT_READY),
             stays_unheard: patience(&tolerations, UNREACHABLE),
-            requests: Requests::of_pod(&pod["spec"]),
+            requests,
             host_network: field(pod, "spec", "hostNetwork").as_bool().unwrap_or(false),
             ip: text(field(pod, "status", "podIP")).parse().ok(),
             named_ports: named_ports(&pod["spec"]),
@@ -354,11 +365,33 @@ impl PodView {
                 "spec",
                 "subdomain",
             ))),
-            host_ports: lasting(&pod["spec"])
-                .flat_map(HostPort::of_container)
-                .collect(),
+            host_ports,
         }
     }
+}
+
+/// Hashes what the scheduler reads of a pod's spec, so that it reads one pod for all of a template.
+fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
+    const FIELDS: [&str; 9] = [
+        "affinity",
+        "nodeSelector",
+        "preemptionPolicy",
+        "priority",
+        "schedulerName",
+        "schedulingGates",
+        "schedulingGroup",
+        "tolerations",
+        "topologySpreadConstraints",
+    ];
+    let (spec, mut hasher) = (&pod["spec"], DefaultHasher::new());
+    (requests, ports, FIELDS.map(|name| spec.get(name))).hash(&mut hasher);
+    for volume in items(&spec["volumes"]) {
+        volume.get("persistentVolumeClaim").hash(&mut hasher);
+        if volume.get("ephemeral").is_some() {
+            field(pod, "metadata", "uid").hash(&mut hasher);
+        }
+    }
+    hasher.finish()
 }
 
 fn back_within(annotations: &Value) -> Option<Duration> {

@@ -38,7 +38,7 @@ mod scheduling;
 pub use health::{PACE as HEALTH_PACE, RECONNECT, heard_since};
 pub use keys::Keys;
 pub use pass::Pass;
-pub use scheduling::place;
+pub use scheduling::Scheduler;
 
 use queue::Queue;
 

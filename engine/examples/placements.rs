@@ -4,7 +4,8 @@
 //! Rates are per second of CPU of the one thread, as the kernel counts it: a busy machine does not
 //! change them. Linux only.
 //!
-//! `cargo run --release -p skiff-engine --example placements [NODES] [PODS] [SETS]`
+//! `cargo run --release -p skiff-engine --example placements [NODES] [PODS] [SETS] [spread]`
+//! prints JSON, which `cargo xtask bench schedule` reads.
 
 #![expect(
     clippy::print_stdout,
@@ -13,13 +14,17 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-use skiff_api::{Malformed, Millis, Object};
+use serde_json::{Value, json};
+use skiff_api::{Malformed, Millis, Object, Revision};
 use skiff_engine::schedule::Cluster;
-use skiff_engine::{Command, Stamper, State, Write};
+use skiff_engine::{Command, Stamper, State};
 
 /// As many as the leader's loop places by one command.
 const BATCH: usize = 1024;
+
+/// The allocator of `skiff`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> Result<(), Malformed> {
     let mut arguments = std::env::args().skip(1);
@@ -30,46 +35,78 @@ fn main() -> Result<(), Malformed> {
             .unwrap_or(default)
     };
     let (nodes, pods, sets) = (number(5000), number(50_000), number(50).max(1));
-    let mut state = cluster(nodes, pods, sets)?;
+    let is_spread = arguments.next().is_some_and(|word| word == "spread");
+    let empty = resident_kb();
+    let mut state = cluster(nodes, pods, sets, is_spread)?;
     let mut stamper = Stamper::new(Millis(1_795_398_400_000), 1);
-    let mut view = Cluster::read(&state);
-    let (mut deciding, mut applying) = (Duration::ZERO, Duration::ZERO);
-    let begun = cpu();
-    let mut placed = 0;
-    loop {
-        let from = cpu();
-        let due = view.due(&state, BATCH);
-        if due.is_empty() {
-            break;
-        }
-        let writes = view.schedule(&state, &due, &mut stamper);
-        deciding += cpu().saturating_sub(from);
-        let from = cpu();
-        let applied = state.apply(&Command {
-            term: 1,
-            at: stamper.at(),
-            writes,
+    let [mut observing, mut deciding, mut writing, mut applying] = [Duration::ZERO; 4];
+    let mut view = timed(&mut observing, || Cluster::read(&state));
+    let waiting = resident_kb();
+    while let Some(decisions) = timed(&mut deciding, || view.schedule(&state, BATCH, &mut stamper))
+    {
+        let writes = timed(&mut writing, || decisions.writes(&state, &mut stamper));
+        let at = stamper.at();
+        let applied = timed(&mut applying, || {
+            state.apply(&Command {
+                term: 1,
+                at,
+                writes,
+            })
         });
-        for change in &applied.changes {
-            view.observe(change);
-        }
-        applying += cpu().saturating_sub(from);
-        placed += due.len();
+        timed(&mut observing, || {
+            applied
+                .changes
+                .into_iter()
+                .for_each(|change| view.observe(&change))
+        });
     }
-    let rate =
-        |time: Duration| f64::from(u32::try_from(placed).unwrap_or(u32::MAX)) / time.as_secs_f64();
-    println!("{nodes} nodes, {placed} pods of {sets} sets");
-    println!("decided     {:>9.0} placements/s", rate(deciding));
-    println!("applied     {:>9.0} placements/s", rate(applying));
-    println!(
-        "altogether  {:>9.0} placements/s",
-        rate(cpu().saturating_sub(begun))
-    );
+    let placed = pods - state.pods_on("").count();
+    let rate = |time: Duration| (placed as f64 / time.as_secs_f64()).round();
+    let figures = json!({
+        "placed": placed,
+        "deciding": rate(deciding),
+        "observing": rate(observing),
+        "writing": rate(writing),
+        "applying": rate(applying),
+        "altogether": rate(deciding + observing + writing + applying),
+        "waiting_kb": (waiting - empty) / pods as f64,
+        "bound_kb": (resident_kb() - empty) / pods as f64,
+    });
+    println!("{figures:#}");
     Ok(())
+}
+
+fn timed<T>(sum: &mut Duration, work: impl FnOnce() -> T) -> T {
+    let from = cpu();
+    let result = work();
+    *sum += cpu().saturating_sub(from);
+    result
+}
+
+fn resident_kb() -> f64 {
+    let text = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mut words = text.split_whitespace().skip_while(|word| *word != "VmRSS:");
+    words
+        .nth(1)
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(f64::NAN)
+        * 1.024
+}
+
+/// Evenly over the zones, and at most one pod of the set on a node.
+fn spread(set: &str) -> (Value, Value) {
+    let selector = json!({"matchLabels": {"app": set}});
+    (
+        json!([{"labelSelector": selector, "topologyKey": "zone", "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}]),
+        json!({"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution":
+            [{"labelSelector": selector, "topologyKey": "kubernetes.io/hostname"}]}}),
+    )
 }
 
 /// How long this thread has run.
 fn cpu() -> Duration {
+    // The kernel brings the number up to date when the thread yields.
+    std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanoseconds = text
         .split(' ')
@@ -78,7 +115,7 @@ fn cpu() -> Duration {
     Duration::from_nanos(nanoseconds.unwrap_or(0))
 }
 
-fn cluster(nodes: usize, pods: usize, sets: usize) -> Result<State, Malformed> {
+fn cluster(nodes: usize, pods: usize, sets: usize, is_spread: bool) -> Result<State, Malformed> {
     let nodes = (0..nodes).map(|n| {
         json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": format!("node-{n:05}"),
             "labels": {"zone": format!("z{}", n % 3), "kubernetes.io/hostname": format!("node-{n:05}")}},
@@ -87,6 +124,7 @@ fn cluster(nodes: usize, pods: usize, sets: usize) -> Result<State, Malformed> {
     });
     let pods = (0..pods).map(|n| {
         let set = format!("web-{}", n % sets);
+        let (constraints, affinity) = is_spread.then(|| spread(&set)).unzip();
         json!({"apiVersion": "v1", "kind": "Pod",
             "metadata": {"name": format!("{set}-{n}"), "namespace": "shop", "uid": format!("{n:036}"),
                 "creationTimestamp": "2026-11-23T00:00:00Z", "generateName": format!("{set}-"),
@@ -94,6 +132,7 @@ fn cluster(nodes: usize, pods: usize, sets: usize) -> Result<State, Malformed> {
                 "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": set,
                     "uid": set, "controller": true, "blockOwnerDeletion": true}]},
             "spec": {"restartPolicy": "Always", "dnsPolicy": "ClusterFirst",
+                "topologySpreadConstraints": constraints, "affinity": affinity,
                 "schedulerName": "default-scheduler", "terminationGracePeriodSeconds": 30,
                 "containers": [{"name": "web", "image": "shop:1", "imagePullPolicy": "IfNotPresent",
                     "env": [{"name": "A", "value": "1"}, {"name": "B", "value": "2"}],
@@ -107,12 +146,5 @@ fn cluster(nodes: usize, pods: usize, sets: usize) -> Result<State, Malformed> {
         .chain(pods)
         .map(Object::from_value)
         .collect::<Result<_, _>>()?;
-    let mut state = State::default();
-    let writes = objects.into_iter().map(Write::create).collect();
-    state.apply(&Command {
-        term: 1,
-        at: Millis(0),
-        writes,
-    });
-    Ok(state)
+    Ok(State::restore(Revision(1), objects))
 }

@@ -24,7 +24,7 @@ use skiff_api::{Kind, Millis, Object, Reason, Resource, Scope, Status, Subresour
 
 use crate::kinds::{custom, limits, rules};
 use crate::ownership::{self, Scope as Written, Writer};
-use crate::{Stamper, State, ingress_class, service_account};
+use crate::{Stamper, State, ingress_class, priority, service_account};
 
 pub use bind::bind;
 pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_gone};
@@ -136,10 +136,12 @@ pub fn create(
         ingress_class::begin(request.state, &mut value);
     }
     if kind == Kind::Pod {
-        if let Some(why) = service_account::refusal(request.state, namespace, &value) {
+        let refusal = service_account::refusal(request.state, namespace, &value);
+        if let Some(why) = refusal.or_else(|| priority::refusal(request.state, &value)) {
             return Err(Status::forbidden(kind, &name, &why));
         }
         service_account::complete(request.state, namespace, &mut value);
+        priority::complete(request.state, &mut value);
     }
     let mut errors = Errors::default();
     let at = At::root(&value);

@@ -137,6 +137,14 @@ impl<'a> Budgets<'a> {
         }
     }
 
+    /// Reads the budgets of a namespace, once. Later clones need not read them again.
+    pub(crate) fn load(&mut self, namespace: &Arc<str>) -> &mut [Budget] {
+        self.read.entry(namespace.clone()).or_insert_with(|| {
+            let all = self.state.list(Kind::PodDisruptionBudget, Some(namespace));
+            all.map(|budget| Budget::read(self.state, budget)).collect()
+        })
+    }
+
     /// Takes the eviction of a pod from every budget that selects it. Only running pods cost something.
     ///
     /// # Errors
@@ -146,12 +154,8 @@ impl<'a> Budgets<'a> {
         if phase == Phase::Pending || phase.is_terminal() || pod.meta().deletion.is_some() {
             return Ok(());
         }
-        let (state, namespace) = (self.state, &pod.key().namespace);
-        let all = self.read.entry(namespace.clone()).or_insert_with(|| {
-            let all = state.list(Kind::PodDisruptionBudget, Some(namespace));
-            all.map(|budget| Budget::read(state, budget)).collect()
-        });
-        let own: Vec<_> = all
+        let own: Vec<_> = self
+            .load(&pod.key().namespace)
             .iter_mut()
             .filter(|budget| selects(budget.selector.as_ref(), pod))
             .collect();

@@ -21,6 +21,7 @@ mod namespace;
 mod network_policy;
 mod node;
 mod pod;
+mod pod_group;
 mod port;
 mod priority_class;
 mod replica_set;
@@ -133,6 +134,7 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::IngressClass => &ingress_class::RULES,
         Kind::NetworkPolicy => &network_policy::RULES,
         Kind::PriorityClass => &priority_class::RULES,
+        Kind::PodGroup => &pod_group::RULES,
         Kind::CustomResourceDefinition => &definition::RULES,
         Kind::MutatingWebhookConfiguration | Kind::ValidatingWebhookConfiguration => {
             &webhooks::RULES

@@ -21,6 +21,7 @@ pub mod ownership;
 pub mod patch;
 pub mod plan;
 pub mod pod_security;
+pub mod priority;
 pub mod proxy;
 pub mod rbac;
 pub mod schedule;

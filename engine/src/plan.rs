@@ -111,6 +111,7 @@ pub fn controllers() -> Vec<Controller> {
         pod_gc::CONTROLLER,
         events::CONTROLLER,
         node_cidr::CONTROLLER,
+        crate::schedule::REBALANCE,
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_mirror::CONTROLLER,

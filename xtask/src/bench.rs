@@ -6,7 +6,9 @@ use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
 /// Benchmarks of servers alone: these need no containers.
-const WITHOUT_ENGINE: [&str; 6] = ["api", "roles", "api3", "failover", "slowdisk", "gateway"];
+const WITHOUT_ENGINE: [&str; 7] = [
+    "schedule", "api", "roles", "api3", "failover", "slowdisk", "gateway",
+];
 
 /// Asks for the binary as it is shipped: its build takes a quarter of an hour, so that what does not
 /// depend on it is measured with the one of the tests.
@@ -32,6 +34,11 @@ pub(crate) fn bench(args: &[String]) -> Done {
         "skiff-tests",
         "--bins",
     ]))?;
+    // The scheduler alone is measured by a program that links the engine.
+    run(
+        cargo(["build", "--quiet", "--release", "--package", "skiff-engine"])
+            .args(["--example", "placements"]),
+    )?;
     let mut bench = Command::new(shell::target_dir().join("release/bench"));
     let skiff = shell::target_dir().join(profile).join("skiff");
     run(bench.args(args).env("SKIFF_BIN", skiff))

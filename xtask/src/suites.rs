@@ -61,6 +61,10 @@ pub(crate) const SUITES: &[Suite] = &[
         needs: &[Need::Skiff, Need::Docker, Need::Busybox, Need::Kubectl],
     },
     Suite {
+        name: "scheduling",
+        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
+    },
+    Suite {
         name: "kubectl_network",
         needs: &[
             Need::Skiff,

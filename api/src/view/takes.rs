@@ -9,7 +9,7 @@ use super::{amount, field, items, text};
 use crate::quantity;
 
 /// What a pod asks of its node.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Requests {
     /// CPU in thousandths of a core.
     pub cpu_millicores: i64,
@@ -91,7 +91,7 @@ fn effective(spec: &Value, name: &str) -> i64 {
 }
 
 /// A port that a pod takes on its node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
     /// Its number.
     pub number: u16,

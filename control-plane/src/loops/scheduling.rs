@@ -1,13 +1,13 @@
 //! The scheduler's loop: it keeps the columnar view of the cluster up to date by the watch, and
 //! places whole batches of waiting pods in one command.
 
-use skiff_api::{Kind, Millis};
-use skiff_engine::schedule::Cluster;
+use futures_util::future::select_all;
+use skiff_engine::schedule::{Cluster, KINDS};
 use skiff_engine::{Stamper, State, Write};
 use skiff_store::Store;
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
-use super::{RETRY, propose};
+use super::{RETRY, propose, stamper};
 
 /// Pods placed by one command: some MB of log at most, and other writes get their turn between.
 const BATCH: usize = 1024;
@@ -15,86 +15,75 @@ const BATCH: usize = 1024;
 /// Runs until it is dropped.
 pub(super) async fn run(store: Store, hub: WatchHub) {
     loop {
-        let state = store.state();
-        let watches =
-            [Kind::Node, Kind::Pod].map(|kind| hub.watch(Interest::Kind(kind), state.revision()));
-        let [Ok(nodes), Ok(pods)] = watches else {
-            continue;
-        };
-        let cluster = Cluster::read(&state);
-        Scheduling {
-            store: store.clone(),
-            cluster,
-            nodes,
-            pods,
+        if let Some(scheduler) = Scheduler::begin(&hub, &store.state()) {
+            scheduler.run(&store).await;
         }
-        .run()
-        .await;
+        tokio::time::sleep(RETRY).await;
     }
 }
 
-/// Places a batch of the pods that wait; the writes may be none. `None` if no pod waits that is
-/// worth trying. If the fate of the writes is unknown, the cluster must be read anew.
-pub fn place(cluster: &mut Cluster, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
-    let due = cluster.due(state, BATCH);
-    (!due.is_empty()).then(|| cluster.schedule(state, &due, stamper))
+/// The scheduler's view of the cluster, and the watches that keep it up to date.
+#[derive(Debug)]
+pub struct Scheduler {
+    /// To be read anew if the fate of its writes is unknown.
+    pub cluster: Cluster,
+    watches: Vec<Watch>,
 }
 
-struct Scheduling {
-    store: Store,
-    cluster: Cluster,
-    nodes: Watch,
-    pods: Watch,
-}
+impl Scheduler {
+    /// Begins at a state; `None` if the hub has forgotten the changes since.
+    #[must_use]
+    pub fn begin(hub: &WatchHub, state: &State) -> Option<Self> {
+        let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
+        Some(Self {
+            watches: KINDS.into_iter().map(watch).collect::<Option<_>>()?,
+            cluster: Cluster::read(state),
+        })
+    }
 
-impl Scheduling {
+    /// Takes in the changes that have come.
+    pub fn catch_up(&mut self) {
+        for watch in &mut self.watches {
+            while let Some(change) = watch.try_next() {
+                self.cluster.observe(&change);
+            }
+        }
+    }
+
+    /// Whether no change was missed.
+    #[must_use]
+    pub fn is_live(&self) -> bool {
+        self.watches.iter().all(Watch::is_live)
+    }
+
+    /// Places a batch of the pods that wait; the writes may be none. `None` if no pod is worth a try.
+    pub fn place(&mut self, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
+        let decisions = self.cluster.schedule(state, BATCH, stamper)?;
+        Some(decisions.writes(state, stamper))
+    }
+
     /// Returns when the view can no longer be trusted and has to be read anew.
-    async fn run(mut self) {
-        loop {
-            while let Some(change) = self.nodes.try_next() {
-                self.cluster.observe(&change);
+    async fn run(mut self, store: &Store) {
+        while self.is_live() {
+            let writes = self.place(&store.state(), &mut stamper());
+            match writes {
+                None => self.wait().await,
+                Some(writes) if writes.is_empty() => tokio::task::yield_now().await,
+                Some(writes) => {
+                    tracing::debug!(writes = writes.len(), "scheduled");
+                    if propose(store, writes).await.is_err() {
+                        return;
+                    }
+                }
             }
-            while let Some(change) = self.pods.try_next() {
-                self.cluster.observe(&change);
-            }
-            let trusted = if self.place().await {
-                Ok(())
-            } else {
-                self.wait().await
-            };
-            if trusted.is_err() {
-                return;
-            }
+            self.catch_up();
         }
     }
 
-    /// Places a batch; `false` if there was nothing to do.
-    async fn place(&mut self) -> bool {
-        let state = self.store.state();
-        let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
-        let Some(writes) = place(&mut self.cluster, &state, &mut stamper) else {
-            return false;
-        };
-        if writes.is_empty() {
-            return true;
+    async fn wait(&mut self) {
+        let next = self.watches.iter_mut().map(|watch| Box::pin(watch.next()));
+        if let (Some(change), ..) = select_all(next).await {
+            self.cluster.observe(&change);
         }
-        tracing::debug!(writes = writes.len(), "scheduled");
-        if propose(&self.store, writes).await.is_err() {
-            // Whether the pods were placed is unknown: what the view assumed may be wrong.
-            tokio::time::sleep(RETRY).await;
-            self.cluster = Cluster::read(&self.store.state());
-        }
-        true
-    }
-
-    async fn wait(&mut self) -> Result<(), FellBehind> {
-        let change = tokio::select! {
-            change = self.nodes.next() => change,
-            change = self.pods.next() => change,
-        };
-        self.cluster.observe(&change.ok_or(FellBehind)?);
-        Ok(())
     }
 }
-
-struct FellBehind;

@@ -15,6 +15,7 @@ mod security;
 mod spec;
 mod summary;
 mod tolerations;
+mod topology;
 mod update;
 mod volume;
 mod warnings;
@@ -24,7 +25,7 @@ use serde_json::{Value, json};
 use super::{PLAIN, Rules};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, map};
-use crate::{State, service_account};
+use crate::{State, priority, service_account};
 
 pub(super) use defaults::template as default_template;
 pub(crate) use ephemeral::validate_additions;
@@ -36,6 +37,7 @@ pub(super) use warnings::warn;
 pub(super) static RULES: Rules = Rules {
     default,
     first_status: |pod| Some(first_status(pod)),
+    keep: priority::keep,
     validate: |pod, errors| spec::validate(&pod.field("spec"), errors),
     validate_update: update::validate_update,
     validate_among: |_, old, pod, errors| {
@@ -76,11 +78,12 @@ fn first_status(pod: &Value) -> Value {
 }
 
 /// Makes a whole pod of one that a controller copied from its template: defaults that only pods
-/// have, what LimitRanges and its ServiceAccount give it, and the first status.
+/// have, what LimitRanges, its PriorityClass and its ServiceAccount give it, and the first status.
 pub fn complete(state: &State, namespace: &str, value: &mut Value) {
     default(value);
     limits::complete(state, namespace, value);
     service_account::complete(state, namespace, value);
+    priority::complete(state, value);
     let status = first_status(value);
     map(value).insert("status".into(), status);
 }

@@ -1,4 +1,4 @@
-//! PriorityClasses: stored for charts that bring one along. No pod goes before another for it.
+//! PriorityClasses: names for the priorities of pods.
 
 use skiff_api::json::{flag, int, text};
 
@@ -6,6 +6,7 @@ use super::column::{AGE, Column, NAME};
 use super::{PLAIN, Rules};
 use crate::admit::field::{At, Errors};
 use crate::admit::{fill, map};
+use crate::priority;
 
 const POLICIES: [&str; 2] = ["Never", "PreemptLowerPriority"];
 /// The highest value that users may give: what is above belongs to Kubernetes' own classes.
@@ -19,9 +20,19 @@ pub(super) static RULES: Rules = Rules {
     },
     validate,
     validate_update,
-    warn: |class, found| {
-        let what = "kept, but this version of Skiff starts no pod before another one";
-        found.add(&class.field("value"), what);
+    validate_among: |state, old, class, errors| {
+        let marked = class.field("globalDefault");
+        let was_marked = old.is_some_and(|old| flag(&old.to_value(), "/globalDefault"));
+        if marked.is_true()
+            && !was_marked
+            && let Some(other) = priority::global_default(state)
+        {
+            let other = text(&other, "/metadata/name");
+            errors.forbidden(
+                &marked,
+                &format!("PriorityClass {other} is already marked as default"),
+            );
+        }
     },
     columns: &[
         NAME,
@@ -43,11 +54,13 @@ pub(super) static RULES: Rules = Rules {
 fn validate(class: &At<'_, '_>, errors: &mut Errors) {
     let (meta, value) = (class.field("metadata"), class.field("value"));
     let name = meta.field("name");
-    if name.text().starts_with("system-") {
+    let is_system = priority::SYSTEM.contains(&(name.text(), value.int().unwrap_or(0)))
+        && !class.field("globalDefault").is_true();
+    if !is_system && name.text().starts_with("system-") {
         let why = "priority class names with 'system-' prefix are reserved for system use only";
         errors.forbidden(&name, why);
     }
-    if value.int().is_some_and(|value| value > VALUE_MAX) {
+    if !is_system && value.int().is_some_and(|value| value > VALUE_MAX) {
         let why = format!("maximum allowed value of a user defined priority is {VALUE_MAX}");
         errors.forbidden(&value, &why);
     }

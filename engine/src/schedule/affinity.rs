@@ -69,6 +69,43 @@ impl Affinity {
         }
     }
 
+    /// Reads a PersistentVolume.
+    pub(super) fn of_volume(volume: &Value) -> Self {
+        let terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
+        Self {
+            required: terms.map(|terms| terms.iter().map(Term::read).collect()),
+            ..Self::default()
+        }
+    }
+
+    /// Reads the `allowedTopologies` of a StorageClass.
+    pub(super) fn of_class(class: &Value) -> Self {
+        let requirement = |entry: &Value| Requirement {
+            operator: Operator::In,
+            ..Requirement::read(entry, On::Label(text(&entry["key"])))
+        };
+        let terms: Vec<Term> = items(&class["allowedTopologies"])
+            .map(|term| {
+                Term(
+                    items(&term["matchLabelExpressions"])
+                        .map(requirement)
+                        .collect(),
+                )
+            })
+            .collect();
+        Self {
+            required: (!terms.is_empty()).then_some(terms),
+            ..Self::default()
+        }
+    }
+
+    /// The values that the required terms name, for messages.
+    pub(super) fn named(&self) -> String {
+        let all = self.required.iter().flatten().flat_map(|term| &term.0);
+        let values: Vec<&str> = all.flat_map(|one| &one.values).map(AsRef::as_ref).collect();
+        values.join(", ")
+    }
+
     /// Whether a node may take the pod.
     pub(super) fn admits(&self, name: &str, labels: &Labels) -> bool {
         let selected = |(key, value): &(Box<str>, Box<str>)| labels.get(key) == Some(value);

@@ -1,70 +1,138 @@
 //! The choice of nodes for the pods of one class.
 //!
-//! The nodes that fit wait in a heap with the best on top. After a placement only the node taken
-//! is scored again, so a pod costs the logarithm of the number of nodes.
+//! The nodes wait in heaps with the best on top. Nodes that share their domains, such as a zone,
+//! share a heap: a placement changes their counts alike, so their order stays. Only the node taken
+//! is scored again. A pod costs a look at each heap and the logarithm of the number of nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use super::cluster::{Cluster, Node, Slot};
-use super::demand::Demand;
-use super::filter;
+use super::cluster::Cluster;
+use super::demand::Pod;
+use super::filter::{Filter, has_room};
+use super::node::{Presence, Slot};
 use super::score::Score;
+use super::topology::Tally;
 
-/// The nodes that are left for the pods of a class.
-pub(super) struct Choice {
-    demand: Demand,
-    heap: BinaryHeap<Reverse<(Score, Slot)>>,
-    sisters: BTreeMap<Slot, u32>,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// In a heap it lacks what the shared tallies say.
+    score: Score,
+    /// Its place in the order of names.
+    rank: usize,
+    slot: Slot,
+    heap: usize,
 }
 
-impl Choice {
+/// The nodes that are left for the pods of a class.
+pub(super) struct Choice<'a> {
+    pub(super) filter: Filter<'a>,
+    heaps: Vec<BinaryHeap<Reverse<Candidate>>>,
+    /// Nodes that did not fit. They may fit again when the minimum of a spread over nodes rises.
+    rejected: Vec<Candidate>,
+    /// Pods of the same controller, by slot.
+    sisters: Vec<i64>,
+}
+
+impl<'a> Choice<'a> {
     /// Filters and scores all nodes.
-    pub(super) fn begin(cluster: &Cluster, demand: Demand) -> Self {
-        let sisters = cluster.sisters(demand.controller.as_ref());
+    pub(super) fn begin(cluster: &Cluster, filter: Filter<'a>) -> Self {
         let mut choice = Self {
-            demand,
-            heap: BinaryHeap::new(),
-            sisters,
+            sisters: sisters(cluster, &filter),
+            filter,
+            heaps: Vec::new(),
+            rejected: Vec::new(),
         };
-        let fitting = cluster
-            .slots()
-            .filter(|(_, node)| filter::nature(node, &choice.demand).is_none())
-            .filter_map(|(slot, node)| choice.scored(slot, node));
-        // Made of the whole at once, a heap costs its length and not its length times its depth.
-        choice.heap = fitting.collect::<Vec<_>>().into();
+        let mut heaps: BTreeMap<Vec<Option<usize>>, usize> = BTreeMap::new();
+        let mut domains = Vec::new();
+        for (rank, (slot, node)) in cluster.nodes().enumerate() {
+            if !has_room(node, choice.filter.demand) || choice.filter.excludes(slot, node).is_some()
+            {
+                continue;
+            }
+            domains.clear();
+            domains.extend(choice.shared().map(|tally| tally.domain(slot)));
+            let heap = heaps.get(&domains).copied().unwrap_or(heaps.len());
+            if heap == heaps.len() {
+                heaps.insert(domains.clone(), heap);
+                choice.heaps.push(BinaryHeap::new());
+            }
+            let score = choice.score(cluster, slot);
+            choice.heaps[heap].push(Reverse(Candidate {
+                score,
+                rank,
+                slot,
+                heap,
+            }));
+        }
         choice
     }
 
-    /// What the pods of the class ask for.
-    pub(super) const fn demand(&self) -> &Demand {
-        &self.demand
+    /// Places a pod on the best node that fits.
+    pub(super) fn place(&mut self, cluster: &mut Cluster, pod: &Pod) -> Option<Slot> {
+        let mut best = self.pop()?;
+        while !self.filter.fits(cluster, best.slot) {
+            self.rejected.push(best);
+            best = self.pop()?;
+        }
+        let minima = self.minima();
+        self.filter.place(cluster, pod, best.slot, Presence::Bound);
+        self.sisters[best.slot.0] += 1;
+        best.score = self.score(cluster, best.slot);
+        self.heaps[best.heap].push(Reverse(best));
+        if self.minima() > minima {
+            for candidate in self.rejected.drain(..) {
+                self.heaps[candidate.heap].push(Reverse(candidate));
+            }
+        }
+        Some(best.slot)
     }
 
-    /// The best node for the next pod. It is offered again by [`Choice::placed`].
-    pub(super) fn next(&mut self, cluster: &Cluster) -> Option<Slot> {
-        // Ports are checked last: a pod on one node may have taken those of other nodes.
-        let has_ports = |node| cluster.has_ports(node, &self.demand.ports);
-        let mut best = std::iter::from_fn(|| self.heap.pop()).map(|Reverse((_, slot))| slot);
-        best.find(|slot| cluster.node(*slot).is_some_and(has_ports))
+    /// Takes the best node out of the heaps whose domains admit a pod.
+    fn pop(&mut self) -> Option<Candidate> {
+        let tops = self.heaps.iter().filter_map(|heap| Some(heap.peek()?.0));
+        let best = tops
+            .filter(|top| self.shared().all(|tally| tally.unfit(top.slot).is_none()))
+            .min_by_key(|top| {
+                let score = self
+                    .shared()
+                    .fold(top.score, |score, tally| score.with(tally, top.slot));
+                (score, top.rank)
+            })?;
+        self.heaps[best.heap].pop();
+        Some(best)
     }
 
-    /// Offers a node again, after a pod was placed on it.
-    pub(super) fn placed(&mut self, cluster: &Cluster, slot: Slot) {
-        *self.sisters.entry(slot).or_default() += 1;
-        self.offer(cluster, slot);
+    fn score(&self, cluster: &Cluster, slot: Slot) -> Score {
+        let score = Score::of(cluster.node(slot), self.filter.demand, self.sisters[slot.0]);
+        self.local()
+            .fold(score, |score, tally| score.with(tally, slot))
     }
 
-    fn offer(&mut self, cluster: &Cluster, slot: Slot) {
-        let node = cluster.node(slot);
-        let scored = node.and_then(|node| self.scored(slot, node));
-        self.heap.extend(scored);
+    fn minima(&self) -> i64 {
+        self.local().map(Tally::minimum).sum()
     }
 
-    /// A node's entry in the heap, if the next pod fits on it.
-    fn scored(&self, slot: Slot, node: &Node) -> Option<Reverse<(Score, Slot)>> {
-        let sisters = self.sisters.get(&slot).copied().unwrap_or(0);
-        filter::has_room(node, &self.demand)
-            .then(|| Reverse((Score::of(node, &self.demand, sisters), slot)))
+    fn shared(&self) -> impl Iterator<Item = &Tally<'a>> {
+        self.filter.tallies.iter().filter(|tally| tally.is_shared())
     }
+
+    fn local(&self) -> impl Iterator<Item = &Tally<'a>> {
+        self.filter
+            .tallies
+            .iter()
+            .filter(|tally| !tally.is_shared())
+    }
+}
+
+fn sisters(cluster: &Cluster, filter: &Filter<'_>) -> Vec<i64> {
+    let mut sisters = vec![0; cluster.rows()];
+    let controller = &filter.demand.id.controller;
+    let templates = cluster
+        .templates()
+        .filter(|other| controller.is_some() && other.demand.id.controller == *controller);
+    for ((slot, _), pods) in templates.flat_map(|template| &template.counts) {
+        sisters[slot.0] += pods;
+    }
+    sisters
 }

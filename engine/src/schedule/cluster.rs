@@ -1,85 +1,25 @@
-//! The nodes and what is taken of them, kept up to date by changes and never rebuilt per pod.
+//! The nodes, the pods of each template on each of them, and the pods that wait: kept up to date by
+//! changes and never rebuilt per pod.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use skiff_api::{
-    Effect, HostPort, Key, Kind, Labels, MACHINE_LABEL, NOT_READY, Object, Revision, Taint,
-    UNREACHABLE, Uid,
-};
+use skiff_api::{HostPort, Key, Kind, MACHINE_LABEL, Object, Revision};
 
-use super::demand::Room;
-use super::offer::offered;
-use super::waiting;
-use crate::apply::Change;
-use crate::state::State;
+use super::demand::{Demand, Pod, TemplateId};
+use super::node::{Node, Presence, Slot};
+use super::queue::Queue;
+use crate::{Change, State};
 
-/// Where a node stands in the cluster's table.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Slot(usize);
-
-/// What the scheduler knows of a node.
+/// The pods with the same labels and the same demand.
 #[derive(Clone, Debug)]
-pub(super) struct Node {
-    pub(super) name: Arc<str>,
-    /// Pods may be bound to a name that no Node has, or has any more.
-    exists: bool,
-    pub(super) unschedulable: bool,
-    pub(super) taints: Vec<Taint>,
-    pub(super) labels: Labels,
-    pub(super) allocatable: Room,
-    pub(super) used: Room,
-    /// What else it has, and how much of it is left.
-    others: BTreeMap<Box<str>, Stock>,
-    /// Host ports taken, and by how many pods.
-    ports: BTreeMap<HostPort, usize>,
-}
-
-/// Amounts of a resource that only some nodes have.
-#[derive(Clone, Copy, Debug, Default)]
-struct Stock {
-    all: i64,
-    used: i64,
-}
-
-impl Node {
-    fn unknown(name: Arc<str>) -> Self {
-        Self {
-            name,
-            exists: false,
-            unschedulable: false,
-            taints: Vec::new(),
-            labels: Labels::default(),
-            allocatable: Room::default(),
-            used: Room::default(),
-            others: BTreeMap::new(),
-            ports: BTreeMap::new(),
-        }
-    }
-
-    /// Whether one of these host ports is taken.
-    fn takes_any(&self, ports: &[HostPort]) -> bool {
-        let is_taken = |port: &HostPort| self.ports.keys().any(|taken| taken.collides_with(port));
-        ports.iter().any(is_taken)
-    }
-
-    /// How much is left of something that only some nodes have.
-    pub(super) fn left_of(&self, resource: &str) -> i64 {
-        let stock = self.others.get(resource).copied().unwrap_or_default();
-        stock.all.saturating_sub(stock.used)
-    }
-}
-
-/// What a bound pod takes.
-#[derive(Clone, Debug)]
-struct Placement {
-    slot: Slot,
-    /// The pod's revision when it was placed.
-    seen: Revision,
-    room: Room,
-    others: Vec<(Box<str>, i64)>,
-    ports: Vec<HostPort>,
-    controller: Option<Uid>,
+pub(super) struct Template {
+    pub(super) demand: Arc<Demand>,
+    /// How many of them each node has.
+    pub(super) counts: BTreeMap<(Slot, Presence), i64>,
+    /// How many there are, waiting ones included.
+    pods: usize,
 }
 
 /// The scheduler's view of the cluster.
@@ -90,13 +30,16 @@ struct Placement {
 pub struct Cluster {
     nodes: Vec<Node>,
     slots: BTreeMap<Arc<str>, Slot>,
-    placed: BTreeMap<Key, Placement>,
-    /// How many pods of a controller each node has.
-    spread: BTreeMap<Uid, BTreeMap<Slot, u32>>,
-    /// Grows whenever something changed that may let a refused pod fit.
-    openings: u64,
-    /// Pods that fitted nowhere: as of which revision, and how many openings there had been.
-    refused: BTreeMap<Key, (Revision, u64)>,
+    /// Every pod that has not ended, and the node on which it takes room.
+    pods: BTreeMap<Key, (Pod, Option<Slot>)>,
+    templates: BTreeMap<TemplateId, Template>,
+    /// The keys of pod labels that terms look at, and in how many templates.
+    label_keys: BTreeMap<Box<str>, i64>,
+    /// How many pods use a claim on a node.
+    claims: BTreeMap<(Key, Slot), i64>,
+    pub(super) queue: Queue,
+    /// The pods in the last pass's groups of writes. A group can fail without a change to these pods.
+    pub(super) unconfirmed: Vec<Key>,
 }
 
 impl Cluster {
@@ -112,143 +55,143 @@ impl Cluster {
         cluster
     }
 
-    /// Takes a change in. Changes must come in order, from the state that was read on.
+    /// Takes a change in. The changes of a kind must come in order, from the state that was read on.
     pub fn observe(&mut self, change: &Change) {
         self.update(change.key(), change.now.as_ref(), change.revision);
     }
 
-    /// Up to `most` waiting pods that are worth a try: those that fitted nowhere when they were
-    /// last tried are left out until something has changed that might help.
-    #[must_use]
-    pub fn due(&self, state: &State, most: usize) -> Vec<Object> {
-        let tried =
-            |pod: &Object| self.refused.get(pod.key()) == Some(&(pod.revision(), self.openings));
-        let due = waiting(state).filter(|pod| !tried(pod));
-        due.take(most).cloned().collect()
+    /// Replaces what the last pass assumed of its groups of writes by what became of them.
+    pub(super) fn confirm(&mut self, state: &State) {
+        for key in std::mem::take(&mut self.unconfirmed) {
+            self.set_pod(&key, state.get(&key));
+        }
     }
 
     fn update(&mut self, key: &Key, now: Option<&Object>, revision: Revision) {
-        match key.kind {
-            Kind::Node => self.set_node(key, now),
-            Kind::Pod => self.set_pod(key, now, revision),
-            _ => {}
+        if key.kind == Kind::Pod {
+            let known = self.pods.get(key);
+            if known.is_none_or(|(pod, _)| pod.object.revision() < revision) {
+                self.set_pod(key, now);
+            }
+        } else if super::KINDS.contains(&key.kind) {
+            self.queue.wake_all();
+        }
+        if key.kind == Kind::Node {
+            let slot = self.slot(&key.name);
+            self.nodes[slot.0].set(now);
         }
     }
 
-    fn set_node(&mut self, key: &Key, now: Option<&Object>) {
-        self.openings += 1;
-        let slot = self.slot(&key.name);
-        let Some(node) = self.nodes.get_mut(slot.0) else {
-            return;
+    fn set_pod(&mut self, key: &Key, now: Option<&Object>) {
+        let now = now.filter(|pod| pod.pod().is_some_and(|view| !view.phase.is_terminal()));
+        let new = now.map(|object| self.join_template(object));
+        let (was, mut is) = (self.unplace(key), None);
+        let old = match &new {
+            Some(pod) => self.pods.insert(key.clone(), (pod.clone(), None)),
+            None => self.pods.remove(key),
         };
-        node.exists = now.is_some();
-        let Some(object) = now else {
-            return;
-        };
-        let view = object.node().cloned().unwrap_or_default();
-        node.unschedulable = view.unschedulable;
-        node.taints = view.taints;
-        if !view.ready {
-            node.taints.extend(not_ready(&node.taints));
+        if let Some((old, _)) = &old {
+            self.queue.remove(old);
+            self.leave_template(&old.demand);
         }
-        node.labels = object.meta().labels.clone();
-        let offered = offered(&object.to_value()["status"]);
-        node.allocatable = offered.room;
-        node.others.values_mut().for_each(|stock| stock.all = 0);
-        for (name, all) in offered.others {
-            node.others.entry(name).or_default().all = all;
+        if let Some(pod) = &new {
+            let is_deleted = pod.object.meta().deletion.is_some();
+            if let Some(node) = pod.object.pod().and_then(|view| view.node.as_ref()) {
+                let presence = if is_deleted {
+                    Presence::Terminating
+                } else {
+                    Presence::Bound
+                };
+                let slot = self.slot(node);
+                self.place(pod, slot, presence);
+                is = Some((slot, presence));
+            } else if pod.demand.is_ours && !is_deleted {
+                self.queue.add(pod.clone());
+            }
+        }
+        let old = old.as_ref().map(|(pod, _)| pod);
+        let is_same =
+            was == is && old.map(|pod| &pod.demand.id) == new.as_ref().map(|pod| &pod.demand.id);
+        if (was.is_some() && !is_same) || old.and_then(Pod::nominated).is_some() {
+            self.queue.wake_all();
+        } else if was.is_none() && is.is_some() {
+            self.queue.wake_dependents();
         }
     }
 
-    fn set_pod(&mut self, key: &Key, now: Option<&Object>, revision: Revision) {
-        // A pod that was placed as of a later revision than this: old news.
-        if self
-            .placed
-            .get(key)
-            .is_some_and(|placement| placement.seen >= revision)
-        {
-            return;
-        }
-        let left = self.take_out(key);
-        let bound = now.and_then(|pod| {
-            let view = pod.pod().filter(|view| !view.phase.is_terminal())?;
-            Some((pod, view.node.as_ref()?))
+    /// Finds a pod's template. Only the first pod of a template is read.
+    fn join_template(&mut self, object: &Object) -> Pod {
+        let id = TemplateId::of(object, |_| true);
+        let template = self.templates.entry(id).or_insert_with(|| {
+            let demand = Arc::new(Demand::read(object));
+            for key in &demand.terms.label_keys {
+                count(&mut self.label_keys, key.clone(), 1);
+            }
+            Template {
+                demand,
+                counts: BTreeMap::new(),
+                pods: 0,
+            }
         });
-        if let Some((pod, node)) = bound {
-            let slot = self.slot(node);
-            self.assume(pod, slot);
-        } else if left {
-            self.openings += 1;
+        template.pods += 1;
+        Pod {
+            object: object.clone(),
+            demand: template.demand.clone(),
         }
-        if now.is_none() || bound.is_some() {
-            self.refused.remove(key);
+    }
+
+    fn leave_template(&mut self, demand: &Demand) {
+        let Some(template) = self.templates.get_mut(&demand.id) else {
+            return;
+        };
+        template.pods -= 1;
+        if template.pods == 0 {
+            self.templates.remove(&demand.id);
+            for key in &demand.terms.label_keys {
+                count(&mut self.label_keys, key.clone(), -1);
+            }
         }
     }
 
     fn slot(&mut self, name: &Arc<str>) -> Slot {
-        if let Some(slot) = self.slots.get(name) {
-            return *slot;
-        }
-        let slot = Slot(self.nodes.len());
-        self.nodes.push(Node::unknown(name.clone()));
-        self.slots.insert(name.clone(), slot);
-        slot
+        *self.slots.entry(name.clone()).or_insert_with(|| {
+            self.nodes.push(Node {
+                name: name.clone(),
+                ..Node::default()
+            });
+            Slot(self.nodes.len() - 1)
+        })
     }
 
-    /// Counts a pod as placed.
-    pub(super) fn assume(&mut self, pod: &Object, slot: Slot) {
-        let (Some(node), Some(view)) = (self.nodes.get_mut(slot.0), pod.pod()) else {
-            return;
-        };
-        let placement = Placement {
-            slot,
-            seen: pod.revision(),
-            room: Room::of_pod(&view.requests),
-            others: view.requests.others.clone(),
-            ports: view.host_ports.clone(),
-            controller: pod.meta().controller().map(|owner| owner.uid.clone()),
-        };
-        node.used = node.used.plus(placement.room);
-        for (name, amount) in &placement.others {
-            node.others.entry(name.clone()).or_default().used += amount;
+    /// Counts a known pod on a node, and no longer where it was.
+    pub(super) fn place(&mut self, pod: &Pod, slot: Slot, presence: Presence) {
+        let known = self.pods.get_mut(pod.key());
+        if let Some(before) = known.and_then(|(_, place)| place.replace(slot)) {
+            self.take_off(pod.key(), before);
         }
-        for port in &placement.ports {
-            *node.ports.entry(port.clone()).or_default() += 1;
-        }
-        if let Some(controller) = placement.controller.clone() {
-            *self
-                .spread
-                .entry(controller)
-                .or_default()
-                .entry(slot)
-                .or_default() += 1;
-        }
-        self.placed.insert(pod.key().clone(), placement);
+        self.nodes[slot.0].add(pod.clone(), presence);
+        self.count(&pod.demand, slot, presence, 1);
     }
 
-    /// Counts a pod as gone; whether it was placed.
-    fn take_out(&mut self, key: &Key) -> bool {
-        let Some(placement) = self.placed.remove(key) else {
-            return false;
-        };
-        if let Some(node) = self.nodes.get_mut(placement.slot.0) {
-            node.used = node.used.minus(placement.room);
-            for (name, amount) in &placement.others {
-                node.others.entry(name.clone()).or_default().used -= amount;
-            }
-            for port in &placement.ports {
-                decrement(&mut node.ports, port);
-            }
+    /// Counts a pod on no node, and returns where it was.
+    pub(super) fn unplace(&mut self, key: &Key) -> Option<(Slot, Presence)> {
+        let slot = self.pods.get_mut(key)?.1.take()?;
+        Some((slot, self.take_off(key, slot)?))
+    }
+
+    fn take_off(&mut self, key: &Key, slot: Slot) -> Option<Presence> {
+        let (pod, presence) = self.nodes[slot.0].remove(key)?;
+        self.count(&pod.demand, slot, presence, -1);
+        Some(presence)
+    }
+
+    fn count(&mut self, demand: &Demand, slot: Slot, presence: Presence, by: i64) {
+        if let Some(template) = self.templates.get_mut(&demand.id) {
+            count(&mut template.counts, (slot, presence), by);
         }
-        if let Some(controller) = &placement.controller
-            && let Some(nodes) = self.spread.get_mut(controller)
-        {
-            decrement(nodes, &placement.slot);
-            if nodes.is_empty() {
-                self.spread.remove(controller);
-            }
+        for claim in &demand.claims {
+            count(&mut self.claims, (claim.key.clone(), slot), by);
         }
-        true
     }
 
     /// Whether these host ports are free on a node, and on the other nodes of its machine.
@@ -261,63 +204,64 @@ impl Cluster {
         };
         let is_beside = |other: &Node| other.labels.get(MACHINE_LABEL) == Some(machine);
         !self
-            .slots()
+            .nodes()
             .any(|(_, other)| is_beside(other) && other.takes_any(ports))
     }
 
-    /// Remembers that a pod fitted nowhere.
-    pub(super) fn note_refused(&mut self, pod: &Object) {
-        self.refused
-            .insert(pod.key().clone(), (pod.revision(), self.openings));
+    /// The nodes on which pods use a claim.
+    pub(super) fn users(&self, claim: &Key) -> impl Iterator<Item = Slot> {
+        let all = (claim.clone(), Slot(0))..=(claim.clone(), Slot(usize::MAX));
+        self.claims.range(all).map(|((_, slot), _)| *slot)
     }
 
-    /// A node of the table that is there.
-    pub(super) fn node(&self, slot: Slot) -> Option<&Node> {
-        self.nodes.get(slot.0).filter(|node| node.exists)
+    /// The same for pods that differ only in labels that no term looks at, such as an index.
+    pub(super) fn class_of(&self, pod: &Pod) -> TemplateId {
+        TemplateId::of(&pod.object, |key| self.label_keys.contains_key(key))
     }
 
-    /// The nodes that are there, in the order of the table.
-    pub(super) fn slots(&self) -> impl Iterator<Item = (Slot, &Node)> {
-        let all = self.nodes.iter().enumerate();
+    pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
+        self.templates.values()
+    }
+
+    /// A pod that is on a node.
+    pub(super) fn placed(&self, key: &Key) -> Option<(Pod, Slot)> {
+        let (pod, slot) = self.pods.get(key)?;
+        Some((pod.clone(), (*slot)?))
+    }
+
+    pub(super) fn node(&self, slot: Slot) -> &Node {
+        &self.nodes[slot.0]
+    }
+
+    /// The node of a name, if it exists.
+    pub(super) fn find(&self, name: &str) -> Option<Slot> {
+        self.slots
+            .get(name)
+            .copied()
+            .filter(|slot| self.node(*slot).exists)
+    }
+
+    /// The nodes that exist, in the order of names.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (Slot, &Node)> {
+        let all = self.slots.values().map(|slot| (*slot, self.node(*slot)));
         all.filter(|(_, node)| node.exists)
-            .map(|(at, node)| (Slot(at), node))
     }
 
-    /// The nodes that are there, in the order of names.
-    pub(super) fn by_name(&self) -> impl Iterator<Item = &Node> {
-        self.slots.values().filter_map(|slot| self.node(*slot))
-    }
-
-    /// How many pods of a controller each node has.
-    pub(super) fn sisters(&self, controller: Option<&Uid>) -> BTreeMap<Slot, u32> {
-        let found = controller.and_then(|uid| self.spread.get(uid));
-        found.cloned().unwrap_or_default()
+    /// The length of a table with a row for each slot.
+    pub(super) const fn rows(&self) -> usize {
+        self.nodes.len()
     }
 }
 
-/// A count that goes down by one, and away at zero.
-fn decrement<K: Ord, N: Copy + Ord + From<u8> + std::ops::SubAssign>(
-    counts: &mut BTreeMap<K, N>,
-    key: &K,
-) {
-    if let Some(count) = counts.get_mut(key) {
-        if *count > N::from(1) {
-            *count -= N::from(1);
-        } else {
-            counts.remove(key);
+/// Changes a count, which goes away at zero.
+pub(super) fn count<K: Ord>(counts: &mut BTreeMap<K, i64>, key: K, by: i64) {
+    match counts.entry(key) {
+        Entry::Vacant(entry) => {
+            entry.insert(by);
         }
+        Entry::Occupied(entry) if *entry.get() == -by => {
+            entry.remove();
+        }
+        Entry::Occupied(mut entry) => *entry.get_mut() += by,
     }
-}
-
-/// The taint of a node that is not ready; it is taken as read before somebody writes it.
-fn not_ready(taints: &[Taint]) -> Option<Taint> {
-    let told = taints
-        .iter()
-        .any(|taint| [NOT_READY, UNREACHABLE].contains(&&*taint.key));
-    (!told).then(|| Taint {
-        key: NOT_READY.into(),
-        value: "".into(),
-        effect: Effect::NoSchedule,
-        added: None,
-    })
 }

@@ -1,9 +1,14 @@
 //! What a pod asks of its node: pods that ask for the same share all filter results.
 
+use std::sync::Arc;
+
 use serde_json::Value;
-use skiff_api::{Effect, HostPort, Object, Requests, Taint, Toleration, Uid};
+use skiff_api::{Effect, HostPort, Key, Kind, Labels, Object, Requests, Taint, Toleration, Uid};
 
 use super::affinity::Affinity;
+use super::terms::Terms;
+use super::volumes::Claim;
+use crate::stamp::digest;
 
 /// What counts for balance when a container asks for nothing, as in Kubernetes: such pods spread.
 const CPU_ASSUMED_MILLICORES: i64 = 100;
@@ -12,9 +17,57 @@ const MEMORY_ASSUMED_BYTES: i64 = 200 << 20;
 /// The taint that stands for a cordon.
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-/// Everything about a pod that decides on which nodes it fits, and how well.
+/// What the pods with one [`Demand`] have in common. A forged hash can confuse only pods of its own namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct TemplateId {
+    labels: u64,
+    constraints: u64,
+    pub(super) namespace: Arc<str>,
+    /// The pods of a controller are spread over the nodes.
+    pub(super) controller: Option<Uid>,
+}
+
+impl TemplateId {
+    /// The id of a pod, with those of its labels whose keys count.
+    pub(super) fn of(pod: &Object, counts: impl Fn(&str) -> bool) -> Self {
+        let labels = pod.meta().labels.iter().filter(|(key, _)| counts(key));
+        Self {
+            labels: digest(labels.flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()])),
+            constraints: pod.pod().map_or(0, |view| view.constraints),
+            namespace: pod.key().namespace.clone(),
+            controller: pod.meta().controller().map(|owner| owner.uid.clone()),
+        }
+    }
+}
+
+/// A pod, with the demand that it shares with the others of its template.
+#[derive(Clone, Debug)]
+pub(super) struct Pod {
+    pub(super) object: Object,
+    pub(super) demand: Arc<Demand>,
+}
+
+impl Pod {
+    pub(super) fn key(&self) -> &Key {
+        self.object.key()
+    }
+
+    /// The node on which room is being made for it.
+    pub(super) fn nominated(&self) -> Option<&str> {
+        self.object.pod()?.nominated.as_deref()
+    }
+}
+
+/// Everything about a pod that decides on which nodes it fits, and how well.
+///
+/// Each field of `spec` that is read here must be part of `PodView::constraints`.
+#[derive(Debug)]
 pub(super) struct Demand {
+    pub(super) id: TemplateId,
+    pub(super) labels: Labels,
+    /// The pod is for this scheduler, and no gate holds it.
+    pub(super) is_ours: bool,
+    pub(super) may_preempt: bool,
     /// `spec.priority`: higher ones are placed first.
     pub(super) priority: i64,
     pub(super) room: Room,
@@ -23,8 +76,10 @@ pub(super) struct Demand {
     pub(super) ports: Vec<HostPort>,
     pub(super) affinity: Affinity,
     pub(super) tolerations: Vec<Toleration>,
-    /// The pod's controller: its pods are spread over the nodes.
-    pub(super) controller: Option<Uid>,
+    pub(super) terms: Terms,
+    pub(super) claims: Vec<Claim>,
+    /// The pod's PodGroup.
+    pub(super) group: Option<Key>,
 }
 
 /// Amounts of what a node has: asked for, taken, or there.
@@ -82,19 +137,27 @@ impl Room {
 }
 
 impl Demand {
-    /// Reads a pod and its JSON.
-    pub(super) fn read(pod: &Object, value: &Value) -> Self {
+    /// Reads a pod.
+    pub(super) fn read(pod: &Object) -> Self {
+        let value = pod.to_value();
         let spec = &value["spec"];
         let view = pod.pod().cloned().unwrap_or_default();
         let tolerations = spec["tolerations"].as_array().into_iter().flatten();
+        let group = spec["schedulingGroup"]["podGroupName"].as_str();
         Self {
+            id: TemplateId::of(pod, |_| true),
+            labels: pod.meta().labels.clone(),
+            is_ours: is_ours(spec),
+            may_preempt: spec["preemptionPolicy"] != "Never",
             priority: spec["priority"].as_i64().unwrap_or(0),
             room: Room::of_pod(&view.requests),
             others: view.requests.others,
             ports: view.host_ports,
             affinity: Affinity::read(spec),
             tolerations: tolerations.map(Toleration::read).collect(),
-            controller: pod.meta().controller().map(|owner| owner.uid.clone()),
+            terms: Terms::read(pod, spec),
+            claims: Claim::all(pod, spec),
+            group: group.map(|name| Key::new(Kind::PodGroup, &pod.key().namespace, name)),
         }
     }
 
@@ -131,9 +194,7 @@ impl Demand {
     }
 }
 
-/// Whether a waiting pod is for this scheduler, and no gate holds it.
-pub(super) fn is_ours(pod: &Value) -> bool {
-    let spec = &pod["spec"];
+fn is_ours(spec: &Value) -> bool {
     spec["schedulerName"]
         .as_str()
         .is_none_or(|name| name == super::NAME)

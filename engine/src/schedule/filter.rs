@@ -1,12 +1,134 @@
 //! Which nodes a pod fits on, and for each other one why not.
 
-use super::cluster::{Cluster, Node};
-use super::demand::{Demand, Room};
-use super::verdict::{Unfit, Verdict};
+use std::collections::BTreeMap;
+use std::rc::Rc;
 
-/// Whether a node's nature admits the pod, whatever else runs there: the same for all pods of a
-/// class and for the whole batch.
-pub(super) fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
+use super::cluster::Cluster;
+use super::demand::{Demand, Pod, Room};
+use super::node::{Node, Presence, Slot};
+use super::pool::Pool;
+use super::topology::{Domains, Tally, When};
+use super::verdict::{Unfit, Verdict};
+use super::volumes::Volumes;
+use crate::State;
+
+/// The state of one pass, and what is read of it once for all classes of pods.
+pub(super) struct Snapshot<'a> {
+    pub(super) state: &'a State,
+    domains: BTreeMap<Box<str>, Rc<Domains>>,
+    pool: Option<Pool>,
+}
+
+impl<'a> Snapshot<'a> {
+    pub(super) const fn new(state: &'a State) -> Self {
+        Self {
+            state,
+            domains: BTreeMap::new(),
+            pool: None,
+        }
+    }
+
+    pub(super) fn domains(&mut self, cluster: &Cluster, key: &str) -> Rc<Domains> {
+        let read = || Rc::new(Domains::read(cluster, key));
+        self.domains.entry(key.into()).or_insert_with(read).clone()
+    }
+
+    pub(super) fn pool(&mut self) -> &Pool {
+        self.pool.get_or_insert_with(|| Pool::read(self.state))
+    }
+}
+
+/// All conditions for one class of pods. While it is in use, pods are placed and unplaced through it.
+pub(super) struct Filter<'a> {
+    state: &'a State,
+    pub(super) demand: &'a Demand,
+    pub(super) volumes: Volumes,
+    pub(super) tallies: Vec<Tally<'a>>,
+}
+
+impl<'a> Filter<'a> {
+    /// # Errors
+    /// What the pods wait for, if a claim keeps them off all nodes.
+    pub(super) fn new<'s: 'a>(
+        cluster: &Cluster,
+        snapshot: &mut Snapshot<'s>,
+        demand: &'a Demand,
+        when: When,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            state: snapshot.state,
+            demand,
+            volumes: Volumes::read(cluster, snapshot, &demand.claims)?,
+            tallies: Tally::all(cluster, snapshot, demand, when),
+        })
+    }
+
+    /// Why a node does not fit, whatever runs there.
+    pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
+        nature(node, self.demand).or_else(|| self.volumes.excludes(slot, node))
+    }
+
+    /// Whether the next pod fits on a node.
+    pub(super) fn fits(&self, cluster: &Cluster, slot: Slot) -> bool {
+        let node = cluster.node(slot);
+        has_room(node, self.demand)
+            && self.excludes(slot, node).is_none()
+            && self.conflict(cluster, slot).is_none()
+            && cluster.has_ports(node, &self.demand.ports)
+    }
+
+    /// Why the places of other pods keep the next one off a node.
+    fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
+        let terms = || self.tallies.iter().find_map(|tally| tally.unfit(slot));
+        self.volumes.conflict(cluster, slot).or_else(terms)
+    }
+
+    /// What every node says to the next pod.
+    pub(super) fn verdicts(&self, cluster: &Cluster) -> Vec<Verdict> {
+        let verdict = |(slot, node): (Slot, &Node)| {
+            let mut unfit = self
+                .excludes(slot, node)
+                .map_or_else(|| shortages(cluster, node, self.demand), |no| vec![no]);
+            if unfit.is_empty() {
+                unfit.extend(self.conflict(cluster, slot));
+            }
+            Verdict {
+                node: node.name.clone(),
+                unfit,
+            }
+        };
+        cluster.nodes().map(verdict).collect()
+    }
+
+    /// Counts a pod that is on no node as placed.
+    pub(super) fn place(
+        &mut self,
+        cluster: &mut Cluster,
+        pod: &Pod,
+        slot: Slot,
+        presence: Presence,
+    ) {
+        cluster.place(pod, slot, presence);
+        self.count(pod, slot, presence, 1);
+    }
+
+    /// Counts a pod on no node.
+    pub(super) fn unplace(&mut self, cluster: &mut Cluster, pod: &Pod) {
+        if let Some((slot, presence)) = cluster.unplace(pod.key()) {
+            self.count(pod, slot, presence, -1);
+        }
+    }
+
+    fn count(&mut self, pod: &Pod, slot: Slot, presence: Presence, by: i64) {
+        for tally in &mut self.tallies {
+            let weight = tally.weight(self.state, self.demand, &pod.demand);
+            tally.add(slot, presence, by * weight);
+        }
+    }
+}
+
+/// Why a node's cordon, taints or labels keep the pod off.
+fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
     if node.unschedulable && !demand.ignores_cordon() {
         return Some(Unfit::Unschedulable);
     }
@@ -41,21 +163,6 @@ pub(super) fn has_room(node: &Node, demand: &Demand) -> bool {
 /// What is not asked for fits even where too much is taken.
 const fn fits(wanted: i64, free: i64) -> bool {
     wanted <= 0 || wanted <= free
-}
-
-/// What every node says to a pod.
-pub(super) fn verdicts(cluster: &Cluster, demand: &Demand) -> Vec<Verdict> {
-    cluster
-        .by_name()
-        .map(|node| {
-            let unfit = nature(node, demand)
-                .map_or_else(|| shortages(cluster, node, demand), |no| vec![no]);
-            Verdict {
-                node: node.name.clone(),
-                unfit,
-            }
-        })
-        .collect()
 }
 
 /// What a node has too little of.

@@ -1,27 +1,27 @@
 //! How well a fitting node suits a pod.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 
-use super::cluster::Node;
 use super::demand::Demand;
+use super::node::{Node, Slot};
+use super::topology::Tally;
 
 /// A node's suitability; the smallest is the best.
 ///
-/// What the pod prefers counts first, then that pods of one controller do not sit together, then
-/// that nodes fill evenly, then the name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+/// What the pod prefers counts first, then its preferred spread, then that pods of one controller
+/// do not sit together, then that nodes fill evenly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
     preference: Reverse<i64>,
     unwelcome: usize,
-    sisters: u32,
+    crowding: i64,
+    sisters: i64,
     used_per_million: i64,
-    name: Arc<str>,
 }
 
 impl Score {
     /// The score of a node that has `sisters` pods of the same controller.
-    pub(super) fn of(node: &Node, demand: &Demand, sisters: u32) -> Self {
+    pub(super) fn of(node: &Node, demand: &Demand, sisters: i64) -> Self {
         let used = node.used.plus(demand.room);
         let all = node.allocatable;
         let share = |used: i64, all: i64| used.saturating_mul(500_000) / all.max(1);
@@ -31,8 +31,17 @@ impl Score {
             preference: Reverse(demand.affinity.preference(&node.name, &node.labels)),
             unwelcome: demand.unwelcome(&node.taints),
             sisters,
-            used_per_million: memory + share(used.weight_millicores, all.cpu_millicores),
-            name: node.name.clone(),
+            crowding: 0,
+            used_per_million: memory
+                .saturating_add(share(used.weight_millicores, all.cpu_millicores)),
         }
+    }
+
+    /// Adds what a rule about other pods says of the node.
+    pub(super) fn with(mut self, tally: &Tally<'_>, slot: Slot) -> Self {
+        let (preference, crowding) = tally.score(slot);
+        self.preference.0 += preference;
+        self.crowding += crowding;
+        self
     }
 }

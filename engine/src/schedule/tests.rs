@@ -1,11 +1,20 @@
+mod among;
+mod claims;
+mod oracle;
+mod priorities;
+mod rebalancing;
 mod room;
+mod world;
 
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use skiff_api::{Kind, Millis, Object};
 
+use self::world::World;
+use super::writes::SAY_AGAIN;
 use super::*;
-use crate::command::Command;
+use crate::plan::condition;
+use crate::{Command, Stamper, Write};
 
 /// `n1 cpu=2 mem=4Gi gpu=1 pods=5 zone=a cordon down taint=gpu:NoSchedule`
 fn node(text: &str) -> Value {
@@ -77,7 +86,7 @@ fn pod(text: &str) -> Value {
             }
             "gated" => pod["spec"]["schedulingGates"] = json!([{"name": "wait"}]),
             "other" => pod["spec"]["schedulerName"] = "other".into(),
-            label => pod["spec"]["nodeSelector"][label] = value.into(),
+            _ => world::set(&mut pod, key, value),
         }
     }
     pod
@@ -114,14 +123,29 @@ fn stamper() -> Stamper {
     Stamper::new(Millis(1_795_398_400_000), 1)
 }
 
+fn waiting(state: &State) -> impl Iterator<Item = &Object> {
+    state.pods_on("")
+}
+
+fn schedule(state: &State, stamper: &mut Stamper) -> Vec<Write> {
+    let decisions = Cluster::read(state).schedule(state, 1000, stamper);
+    decisions.unwrap_or_default().writes(state, stamper)
+}
+
 /// Schedules what waits, applies it, and tells where each pod is: `a→n1 b→?`.
 fn placed(state: &mut State) -> String {
-    let pods: Vec<Object> = waiting(state).cloned().collect();
-    let writes = schedule(state, &pods, &mut stamper());
+    let writes = schedule(state, &mut stamper());
     apply(state, writes);
+    places(state)
+}
+
+/// `†` marks a pod that is being deleted, `?n1` a nomination.
+fn places(state: &State) -> String {
     let places = state.list(Kind::Pod, None).map(|pod| {
         let node = pod.pod().unwrap().node.as_deref().unwrap_or("?");
-        format!("{}→{node}", pod.key().name)
+        let nominated = pod.pod().unwrap().nominated.as_deref().unwrap_or("");
+        let mark = pod.meta().deletion.map_or("", |_| "†");
+        format!("{}→{node}{nominated}{mark}", pod.key().name)
     });
     places.collect::<Vec<_>>().join(" ")
 }
@@ -292,9 +316,8 @@ fn numbers_that_change_are_not_told_at_once() {
     apply(&mut state, vec![Write::create(node)]);
     placed(&mut state);
     assert_eq!(said(&state), "0/1 nodes are available: 1 Insufficient cpu.");
-    let pods: Vec<Object> = waiting(&state).cloned().collect();
     let later = Millis(1_795_398_400_000).after(SAY_AGAIN);
-    let writes = schedule(&state, &pods, &mut Stamper::new(later, 1));
+    let writes = schedule(&state, &mut Stamper::new(later, 1));
     apply(&mut state, writes);
     assert_eq!(said(&state), "0/2 nodes are available: 2 Insufficient cpu.");
 }
@@ -308,7 +331,7 @@ fn each_node_says_all_that_it_lacks() {
         "0/2 nodes are available: 1 Insufficient memory, 2 Insufficient cpu."
     );
     let pod = state.list(Kind::Pod, None).next().unwrap();
-    let verdicts = explain(&Cluster::read(&state), pod);
+    let verdicts = explain(&state, pod).unwrap();
     let cpu = Unfit::Insufficient {
         resource: "cpu".into(),
         wanted: 2000,
@@ -344,6 +367,11 @@ fn a_bound_pod_is_well_formed_and_announced() {
     let mut state = state("n1", "a");
     placed(&mut state);
     let pod = state.list(Kind::Pod, None).next().unwrap().to_value();
+    let (spliced, read) = (
+        state.pods_on("n1").next().unwrap(),
+        Object::from_value(pod.clone()).unwrap(),
+    );
+    assert_eq!((spliced.body(), spliced.view()), (read.body(), read.view()));
     assert_eq!(Kind::Pod.schema().conform(&mut pod.clone()), Ok(vec![]));
     assert_eq!(
         condition::find(&pod["status"], "PodScheduled").unwrap()["status"],
@@ -355,35 +383,12 @@ fn a_bound_pod_is_well_formed_and_announced() {
 
 #[test]
 fn refused_pods_wait_for_an_opening() {
-    let mut state = state("n1 cpu=1", "a cpu=1 on=n1, b cpu=1, c cpu=8, d gated");
-    let mut cluster = Cluster::read(&state);
-    let names = |pods: &[Object]| -> Vec<String> {
-        pods.iter().map(|pod| pod.key().name.to_string()).collect()
-    };
-    for _ in 0..2 {
-        let due = cluster.due(&state, 100);
-        let writes = cluster.schedule(&state, &due, &mut stamper());
-        apply(&mut state, writes)
-            .iter()
-            .for_each(|change| cluster.observe(change));
-    }
-    assert!(cluster.due(&state, 100).is_empty());
-    let gone = state
-        .list(Kind::Pod, None)
-        .next()
-        .map(Write::remove)
-        .unwrap();
-    apply(&mut state, vec![gone])
-        .iter()
-        .for_each(|change| cluster.observe(change));
-    let due = cluster.due(&state, 100);
-    assert_eq!(names(&due), ["b", "c", "d"]);
-    let writes = cluster.schedule(&state, &due, &mut stamper());
-    apply(&mut state, writes)
-        .iter()
-        .for_each(|change| cluster.observe(change));
-    assert_eq!(names(&cluster.due(&state, 100)), Vec::<String>::new());
-    assert_eq!(state.pods_on("n1").count(), 1);
+    let mut world = World::new("n1 cpu=1", "a cpu=1 on=n1, b cpu=1, c cpu=8, d gated");
+    assert_eq!(world.settle(), "a→n1 b→? c→? d→?");
+    world.put(pod("a cpu=1 on=n1 ready"));
+    assert_eq!(world.decide(), None, "a status is no opening");
+    world.remove("a");
+    assert_eq!(world.settle(), "b→n1 c→? d→?");
 }
 
 fn any_node() -> impl Strategy<Value = String> {
@@ -414,7 +419,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn no_node_is_overcommitted_and_a_kept_cluster_agrees_with_a_fresh_one(
+    fn no_node_is_overcommitted_and_no_pod_waits_in_vain(
         nodes in proptest::collection::vec(any_node(), 0..6),
         pods in proptest::collection::vec(any_pod(), 0..30),
         batch in 1..10usize,
@@ -424,26 +429,19 @@ proptest! {
             let lines = texts.iter().enumerate().map(|(n, text)| format!("{prefix}{n:02} {text}"));
             lines.collect::<Vec<_>>().join(",")
         };
-        let mut state = state(&number(nodes, "n"), &number(pods, "p"));
-        let mut kept = Cluster::read(&state);
-        let mut ends = ends.into_iter();
-        loop {
-            let due: Vec<Object> = kept.due(&state, batch);
-            let fresh = Cluster::read(&state).schedule(&state, &due, &mut stamper());
-            let writes = kept.schedule(&state, &due, &mut stamper());
-            prop_assert_eq!(&writes, &fresh, "a kept cluster decides like a fresh one");
-            apply(&mut state, writes).iter().for_each(|change| kept.observe(change));
+        let mut world = World::new(&number(nodes, "n"), &number(pods, "p"));
+        world.batch = batch;
+        for index in ends {
+            let writes = world.decide().unwrap_or_default();
+            world.apply(writes);
             // Now and then a pod ends and makes room.
-            let pods: Vec<Object> = state.list(Kind::Pod, None).cloned().collect();
-            match ends.next() {
-                Some(index) if !pods.is_empty() => {
-                    let gone = Write::remove(index.get(&pods));
-                    apply(&mut state, vec![gone]).iter().for_each(|change| kept.observe(change));
-                }
-                _ if due.is_empty() => break,
-                _ => {}
+            let pods: Vec<Object> = world.state.list(Kind::Pod, None).cloned().collect();
+            if !pods.is_empty() {
+                world.remove(&index.get(&pods).key().name);
             }
         }
+        world.settle();
+        let state = world.state;
         for node in state.list(Kind::Node, None) {
             let value = node.to_value();
             let allocatable = &value["status"]["allocatable"];
@@ -459,7 +457,7 @@ proptest! {
         }
         // Whatever still waits fits nowhere.
         for pod in waiting(&state) {
-            let verdicts = explain(&Cluster::read(&state), pod);
+            let verdicts = explain(&state, pod).unwrap();
             prop_assert!(verdicts.iter().all(|verdict| !verdict.unfit.is_empty()), "{pod:?}");
         }
     }

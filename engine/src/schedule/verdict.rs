@@ -32,6 +32,24 @@ pub enum Unfit {
     },
     /// It runs as many pods as it may.
     TooManyPods,
+    /// Its domain has no pod that the pod must be near.
+    PodAffinity,
+    /// Its domain has a pod that the pod must stay away from.
+    PodAntiAffinity,
+    /// Its domain has a pod that must stay away from the pod.
+    OthersAntiAffinity,
+    /// Its domain would have too many more pods than the emptiest one.
+    Spread,
+    /// It lacks the label that the pod is spread by.
+    SpreadLabel,
+    /// A volume of the pod is elsewhere, or is being made elsewhere.
+    VolumeAffinity,
+    /// No volume for a claim of the pod is there, or can be made there.
+    NoVolume,
+    /// A claim for one node is in use on another node.
+    ClaimOnOtherNode,
+    /// A claim for one pod is in use.
+    ClaimInUse,
 }
 
 /// Kubernetes' words, which come behind the number of nodes.
@@ -48,6 +66,16 @@ impl fmt::Display for Unfit {
             }
             Self::Insufficient { resource, .. } => write!(f, "Insufficient {resource}"),
             Self::TooManyPods => f.write_str("Too many pods"),
+Self::PodAffinity => f.write_str("node(s) didn't match pod affinity rules"),
+Self::PodAntiAffinity => f.write_str("node(s) didn't match pod anti-affinity rules"),
+Self::OthersAntiAffinity => f.write_str("node(s) didn't satisfy existing pods anti-affinity rules"),
+Self::Spread => f.write_str("node(s) didn't match pod topology spread constraints"),
+Self::SpreadLabel => f.write_str("node(s) didn't match pod topology spread constraints (missing required label)"),
+Self::VolumeAffinity => f.write_str("node(s) didn't match PersistentVolume's node affinity"),
+Self::NoVolume => f.write_str("node(s) didn't find available persistent volumes to bind"),
+Self::ClaimOnOtherNode => f.write_str("node(s) couldn't use a PersistentVolumeClaim that is in use on another node"),
+Self::ClaimInUse => f.write_str("node(s) couldn't use a ReadWriteOncePod PersistentVolumeClaim that another pod uses"),
+
         }
     }
 }

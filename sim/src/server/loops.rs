@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use skiff_api::{Kind, Millis, Object, Revision};
+use skiff_api::{Millis, Object, Revision};
 use skiff_control_plane::loops::{self, Keys, Pass};
 use skiff_engine::plan::{Controller, Heartbeats, controllers, node_health};
 use skiff_engine::schedule::Cluster;
@@ -42,9 +42,7 @@ struct Runner {
 
 #[derive(Debug)]
 struct Scheduling {
-    cluster: Cluster,
-    nodes: Watch,
-    pods: Watch,
+    scheduler: loops::Scheduler,
     under_way: Option<WriteTicket>,
     not_before: Time,
 }
@@ -122,7 +120,7 @@ impl Loops {
 
     fn schedule(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
         let state = place.member.state();
-        let lost = |one: &Scheduling| !one.nodes.is_live() || !one.pods.is_live();
+        let lost = |one: &Scheduling| !one.scheduler.is_live();
         if self.scheduling.as_ref().is_none_or(lost) {
             self.scheduling = Scheduling::begin(place.hub, &state);
         }
@@ -215,11 +213,8 @@ impl Runner {
 
 impl Scheduling {
     fn begin(hub: &WatchHub, state: &State) -> Option<Self> {
-        let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
         Some(Self {
-            nodes: watch(Kind::Node)?,
-            pods: watch(Kind::Pod)?,
-            cluster: Cluster::read(state),
+            scheduler: loops::Scheduler::begin(hub, state)?,
             under_way: None,
             not_before: Time::default(),
         })
@@ -233,7 +228,7 @@ impl Scheduling {
                     self.under_way = None;
                     if outcomes.is_err() {
                         self.not_before = context.now + loops::RETRY;
-                        self.cluster = Cluster::read(&place.member.state());
+                        self.scheduler.cluster = Cluster::read(&place.member.state());
                     }
                 }
             }
@@ -242,19 +237,15 @@ impl Scheduling {
             return false;
         }
         self.not_before = Time::default();
-        for watch in [&mut self.nodes, &mut self.pods] {
-            while let Some(change) = watch.try_next() {
-                self.cluster.observe(&change);
-            }
-        }
+        self.scheduler.catch_up();
         let state = place.member.state();
         let careless = stale.is_some();
         let seen = stale.unwrap_or_else(|| state.clone());
         if careless {
-            self.cluster = Cluster::read(&seen);
+            self.scheduler.cluster = Cluster::read(&seen);
         }
         let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let Some(mut writes) = loops::place(&mut self.cluster, &seen, &mut stamper) else {
+        let Some(mut writes) = self.scheduler.place(&seen, &mut stamper) else {
             return false;
         };
         if careless {
@@ -266,7 +257,10 @@ impl Scheduling {
         context.say(format_args!("scheduler: {} writes", writes.len()));
         match place.member.propose(writes, place.wall) {
             Ok(ticket) => self.under_way = Some(ticket),
-            Err(_) => self.not_before = context.now + loops::RETRY,
+            Err(_) => {
+                self.not_before = context.now + loops::RETRY;
+                self.scheduler.cluster = Cluster::read(&state);
+            }
         }
         true
     }

@@ -242,14 +242,11 @@ async fn unknown_fields_are_never_passed_over_in_silence() {
         .patch(&tried, "merge-patch", json!({"dta": {"x": "y"}}))
         .await
         .fails(400, words);
-    let mut ranked = pod("p");
-    ranked["spec"]["priorityClassName"] = "high".into();
-    let created = server.post(PODS, ranked).await;
+    let mut foreign = pod("p");
+    foreign["spec"]["schedulerName"] = "other".into();
+    let created = server.post(PODS, foreign).await;
     assert!(
-        created
-            .warnings()
-            .concat()
-            .contains("spec.priorityClassName"),
+        created.warnings().concat().contains("spec.schedulerName"),
         "{:?}",
         created.warnings()
     );

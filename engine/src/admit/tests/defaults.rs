@@ -28,7 +28,7 @@ fn a_pod_gets_kubernetes_defaults() {
                      "effect": "NoExecute", "tolerationSeconds": 300},
                     {"key": "node.kubernetes.io/unreachable", "operator": "Exists",
                      "effect": "NoExecute", "tolerationSeconds": 300}],
-                "enableServiceLinks": true, "serviceAccountName": "default",
+                "enableServiceLinks": true, "priority": 0, "preemptionPolicy": "PreemptLowerPriority", "serviceAccountName": "default",
                 "serviceAccount": "default",
                 "containers": [{"name": "web", "image": "web", "imagePullPolicy": "Always",
                     "terminationMessagePath": "/dev/termination-log",
@@ -175,15 +175,13 @@ fn the_server_writes_the_metadata_that_is_its_own() {
 
 #[test]
 fn what_a_pod_asks_for_in_vain_is_said() {
-    let spec = json!({"topologySpreadConstraints": [{}], "resourceClaims": [{}]});
+    let spec = json!({"schedulerName": "other", "resourceClaims": [{}]});
     let expected = |place: &str| {
         [
             format!(
                 "{place}.resourceClaims: devices are not handed out by claims, the pod will not start"
             ),
-            format!(
-                "{place}.topologySpreadConstraints: kept, but pods are spread over nodes by Skiff's own rule only"
-            ),
+            format!("{place}.schedulerName: there is no scheduler of that name, the pod will wait"),
         ]
     };
     let bare = json!({"spec": spec});

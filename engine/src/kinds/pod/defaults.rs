@@ -16,7 +16,6 @@ pub(super) fn pod(spec: &mut Fields) {
     fill(spec, "enableServiceLinks", true);
     fill(spec, "serviceAccountName", "default");
     mirror_service_account(spec);
-    priority(spec);
     tolerations::complete(spec);
     let host_network = spec
         .get("hostNetwork")
@@ -44,16 +43,6 @@ pub(in crate::kinds) fn template(spec: &mut Fields) {
         each(spec, list).for_each(container);
     }
     each(spec, "volumes").for_each(volume);
-}
-
-/// The priorities of the two classes that every cluster has.
-fn priority(spec: &mut Fields) {
-    let priority = match spec.get("priorityClassName").and_then(Value::as_str) {
-        Some("system-cluster-critical") => 2_000_000_000,
-        Some("system-node-critical") => 2_000_001_000,
-        Some(_) | None => return,
-    };
-    fill(spec, "priority", priority);
 }
 
 /// The name has an old spelling that some clients still read.

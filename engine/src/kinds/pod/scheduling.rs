@@ -15,6 +15,12 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
         tolerate(&toleration, errors);
     }
     node_affinity(&spec.field("affinity").field("nodeAffinity"), errors);
+    super::topology::validate(spec, errors);
+    let group = spec.field("schedulingGroup");
+    if group.exists() {
+        let name = group.field("podGroupName");
+        errors.problems(&name, name.text(), &names::dns_subdomain(name.text()));
+    }
     for gate in spec.field("schedulingGates").each() {
         let name = gate.field("name");
         errors.problems(&name, name.text(), &names::qualified(name.text()));
@@ -37,14 +43,19 @@ fn node_affinity(affinity: &At<'_, '_>, errors: &mut Errors) {
         .field("preferredDuringSchedulingIgnoredDuringExecution")
         .each()
     {
-        let weight = preferred.field("weight");
-        if !weight
-            .int()
-            .is_some_and(|weight| (1..=100).contains(&weight))
-        {
-            errors.invalid(&weight, "must be in the range 1-100");
-        }
+        weight(&preferred, errors);
         term(&preferred.field("preference"), errors);
+    }
+}
+
+/// Checks the weight of a preferred term.
+pub(super) fn weight(preferred: &At<'_, '_>, errors: &mut Errors) {
+    let weight = preferred.field("weight");
+    if !weight
+        .int()
+        .is_some_and(|weight| (1..=100).contains(&weight))
+    {
+        errors.invalid(&weight, "must be in the range 1-100");
     }
 }
 

@@ -17,6 +17,7 @@ mod pods;
 mod report;
 mod roles;
 mod rollout;
+mod schedule;
 mod servers;
 mod services;
 mod slowdisk;
@@ -40,7 +41,7 @@ struct Bench {
     measure: Measure,
 }
 
-const BENCHES: [Bench; 13] = [
+const BENCHES: [Bench; 14] = [
     bench("boot", |_| boot::rows()),
     bench("memory", |_| memory::rows()),
     bench("roles", |_| roles::rows()),
@@ -51,6 +52,7 @@ const BENCHES: [Bench; 13] = [
         measure: |_| api3::rows(),
     },
     bench("pods", |_| pods::rows()),
+    bench("schedule", |options| schedule::rows(options.pods)),
     bench("rollout", |_| rollout::rows()),
     bench("outage", |options| outage::rows(options.outages)),
     bench("services", |_| services::rows()),
@@ -76,7 +78,7 @@ fn main() -> ExitCode {
             let names = names.join("|");
             eprintln!(
                 "bench: {why}\nusage: cargo xtask bench [{names}]… [--json FILE] [--kills N] \
-                 [--megabytes N] [--minutes N] [--outages N] [--rounds N]"
+                 [--megabytes N] [--minutes N] [--outages N] [--pods N] [--rounds N]"
             );
             return ExitCode::from(2);
         }

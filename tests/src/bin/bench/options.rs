@@ -11,6 +11,8 @@ const KILLS: u32 = 30;
 const OUTAGES: u32 = 20;
 /// Rounds of `gateway` for each proxy and number of connections.
 const ROUNDS: u32 = 5;
+/// Pods that `schedule` places.
+const PODS: u32 = 50_000;
 /// Megabytes that `streams` copies.
 const MEGABYTES: u32 = 1000;
 
@@ -29,6 +31,8 @@ pub(crate) struct Options {
     pub(crate) outages: u32,
     /// How often `gateway` measures each proxy.
     pub(crate) rounds: u32,
+    /// How many pods `schedule` places.
+    pub(crate) pods: u32,
     /// How much `streams` copies.
     pub(crate) megabytes: u32,
 }
@@ -49,6 +53,7 @@ impl Options {
             kills: KILLS,
             outages: OUTAGES,
             rounds: ROUNDS,
+            pods: PODS,
             megabytes: MEGABYTES,
         };
         let mut args = args.into_iter();
@@ -59,6 +64,7 @@ impl Options {
                 "--kills" => options.kills = at_least_one(&arg, args.next())?,
                 "--outages" => options.outages = at_least_one(&arg, args.next())?,
                 "--megabytes" => options.megabytes = at_least_one(&arg, args.next())?,
+                "--pods" => options.pods = at_least_one(&arg, args.next())?,
                 "--rounds" => options.rounds = at_least_one(&arg, args.next())?,
                 name if known.contains(&name) => options.names.push(arg),
                 other => return Err(format!("no bench is called `{other}`")),

@@ -1,0 +1,301 @@
+//! One pass over a batch of waiting pods, from the highest priority to the lowest.
+//!
+//! A class is pods that ask for the same. A unit is one class, or all classes of a PodGroup. The
+//! pods of a unit are placed, then bound if they are enough; for the rest, room is made if possible.
+
+mod commit;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use skiff_api::{Key, Object};
+
+use super::choose::Choice;
+use super::cluster::Cluster;
+use super::demand::Pod;
+use super::filter::{Filter, Snapshot};
+use super::gang::Gang;
+use super::node::{Presence, Slot};
+use super::preempt::{Preemption, may_help};
+use super::queue::Queue;
+use super::topology::When;
+use super::verdict::unavailable;
+use super::writes::Decisions;
+use crate::{Stamper, State};
+
+/// After so many victims, further pods wait for the next pass: each search looks at all nodes.
+const VICTIMS_MAX: usize = 64;
+
+/// Pods that ask for the same and have no node yet.
+#[derive(Default)]
+struct Class {
+    pods: Vec<Pod>,
+    /// Why they fit nowhere.
+    why: Rc<str>,
+}
+
+/// A pod that has found a node.
+struct Placement {
+    pod: Pod,
+    slot: Slot,
+    /// Its claims that wait for a selected node.
+    claims: Vec<Object>,
+}
+
+/// A pod for which room is held, and why it cannot be bound yet.
+struct Nomination {
+    pod: Pod,
+    slot: Slot,
+    why: Rc<str>,
+}
+
+struct Pass<'a> {
+    cluster: &'a mut Cluster,
+    snapshot: Snapshot<'a>,
+    stamper: &'a mut Stamper,
+    decisions: Decisions,
+    /// The pods whose room is held until the pass ends.
+    held: Vec<Key>,
+    /// The claims whose node was selected in this pass.
+    selected: BTreeSet<Key>,
+    victims: usize,
+}
+
+impl Cluster {
+    /// Places about `most` of the waiting pods; `None` if no pod is worth a try.
+    ///
+    /// Placed pods count as placed from now on. The state of the next call must have the outcome of
+    /// the writes. If their fate is unknown, read the cluster anew.
+    pub fn schedule(
+        &mut self,
+        state: &State,
+        most: usize,
+        stamper: &mut Stamper,
+    ) -> Option<Decisions> {
+        self.confirm(state);
+        let batch = self.queue.batch(most);
+        if batch.is_empty() {
+            return None;
+        }
+        let mut nominated: Vec<_> = batch
+            .iter()
+            .rev()
+            .filter_map(|pod| self.find(pod.nominated()?).map(|slot| (pod.clone(), slot)))
+            .collect();
+        let mut pass = Pass {
+            cluster: self,
+            snapshot: Snapshot::new(state),
+            stamper,
+            decisions: Decisions::default(),
+            held: Vec::new(),
+            selected: BTreeSet::new(),
+            victims: 0,
+        };
+        for unit in units(pass.cluster, batch) {
+            // Room is held against equal and lower priorities only, and not against the pod itself.
+            let lowest = priority(&unit);
+            while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)
+            {
+                pass.cluster.place(&pod, slot, Presence::Nominated);
+            }
+            for pod in pods(&unit).filter(|pod| pod.nominated().is_some()) {
+                pass.cluster.unplace(pod.key());
+            }
+            pass.schedule(unit);
+        }
+        for key in &pass.held {
+            pass.cluster.unplace(key);
+        }
+        Some(pass.decisions)
+    }
+}
+
+/// Sorts a batch into units: by priority, then by the age of the first pod of each.
+fn units(cluster: &Cluster, batch: Vec<Pod>) -> Vec<Vec<Class>> {
+    let mut units: Vec<Vec<Class>> = Vec::new();
+    let (mut classes, mut groups) = (BTreeMap::new(), BTreeMap::new());
+    for pod in batch {
+        let (unit, class) = *classes.entry(cluster.class_of(&pod)).or_insert_with(|| {
+            let (group, next) = (pod.demand.group.clone(), units.len());
+            let unit = group.map_or(next, |group| *groups.entry(group).or_insert(next));
+            units.resize_with(next.max(unit + 1), Vec::new);
+            units[unit].push(Class::default());
+            (unit, units[unit].len() - 1)
+        });
+        units[unit][class].pods.push(pod);
+    }
+    units.sort_by_cached_key(|unit| Reverse(priority(unit)));
+    units
+}
+
+fn pods(unit: &[Class]) -> impl Iterator<Item = &Pod> {
+    unit.iter().flat_map(|class| &class.pods)
+}
+
+/// The priority of a unit is that of its lowest pod.
+fn priority(unit: &[Class]) -> i64 {
+    pods(unit).map(|pod| pod.demand.priority).min().unwrap_or(0)
+}
+
+impl Pass<'_> {
+    fn schedule(&mut self, mut unit: Vec<Class>) {
+        let gang = pods(&unit).next().and_then(|Pod { demand, .. }| {
+            Some(Gang::read(
+                self.cluster,
+                self.snapshot.state,
+                demand.group.as_ref()?,
+                demand,
+            ))
+        });
+        match gang {
+            Some(Ok(gang)) => self.schedule_gang(unit, &gang),
+            Some(Err(why)) => self.refuse(pods(&unit), &why),
+            None => {
+                let placed = self.place(&mut unit);
+                self.bind_each(placed);
+                self.preempt(unit, Vec::new(), 0);
+            }
+        }
+    }
+
+    fn schedule_gang(&mut self, mut unit: Vec<Class>, gang: &Gang<'_>) {
+        if pods(&unit).count() < gang.needed {
+            let why = gang.waits("and waits for more to be created");
+            self.report(gang, &why);
+            return self.refuse(pods(&unit), &why);
+        }
+        let mut placed = self.place(&mut unit);
+        if placed.len() >= gang.needed.max(1) {
+            if gang.needed == 0 {
+                // Only the first pod has to go with the group's status.
+                self.bind_each(placed.split_off(1));
+            }
+            self.bind_together(&placed, Some(gang));
+            return self.preempt(unit, Vec::new(), 0);
+        }
+        for class in unit.iter_mut().filter(|_| gang.needed > 0) {
+            class.why = gang
+                .waits(&format!("and {} fit: {}", placed.len(), class.why))
+                .into();
+        }
+        let why = unit
+            .first()
+            .map(|class| class.why.clone())
+            .unwrap_or_default();
+        self.report(gang, &why);
+        let fitting = placed.into_iter().map(|Placement { pod, slot, .. }| {
+            self.cluster.place(&pod, slot, Presence::Nominated);
+            Nomination {
+                pod,
+                slot,
+                why: why.clone(),
+            }
+        });
+        let fitting = fitting.collect();
+        self.preempt(unit, fitting, gang.needed);
+    }
+
+    /// Places the pods that fit. The others stay in the unit.
+    fn place(&mut self, unit: &mut Vec<Class>) -> Vec<Placement> {
+        let mut placed = Vec::new();
+        loop {
+            let (before, classes) = (placed.len(), unit.len());
+            for class in unit.iter_mut() {
+                if let Err(why) = self.place_class(&mut class.pods, &mut placed) {
+                    class.why = why.into();
+                }
+            }
+            unit.retain(|class| !class.pods.is_empty());
+            // A class of a gang may have an affinity to a later one.
+            if classes == 1 || placed.len() == before {
+                return placed;
+            }
+        }
+    }
+
+    /// Moves the pods that fit to `placed`. The error says why the rest fit nowhere.
+    fn place_class(
+        &mut self,
+        pods: &mut Vec<Pod>,
+        placed: &mut Vec<Placement>,
+    ) -> Result<(), String> {
+        let Some(demand) = pods.first().map(|pod| pod.demand.clone()) else {
+            return Ok(());
+        };
+        let cluster = &mut *self.cluster;
+        let mut filter = Filter::new(cluster, &mut self.snapshot, &demand, When::Now)?;
+        let claims = std::mem::take(&mut filter.volumes.unselected);
+        let mut stays = |pod: &Pod, slot: Option<Slot>| {
+            placed.extend(slot.map(|slot| Placement {
+                pod: pod.clone(),
+                slot,
+                claims: claims.clone(),
+            }));
+            slot.is_none()
+        };
+        pods.sort_by_key(|pod| pod.nominated().is_none());
+        pods.retain(|pod| {
+            let slot = pod.nominated().and_then(|name| cluster.find(name));
+            let slot = slot.filter(|slot| filter.fits(cluster, *slot));
+            stays(
+                pod,
+                slot.inspect(|slot| filter.place(cluster, pod, *slot, Presence::Bound)),
+            )
+        });
+        let mut choice = Choice::begin(cluster, filter);
+        pods.retain(|pod| stays(pod, choice.place(cluster, pod)));
+        if pods.is_empty() {
+            return Ok(());
+        }
+        Err(unavailable(&choice.filter.verdicts(cluster)))
+    }
+
+    /// Makes room for the pods of a unit, if at least `needed` have a node then. Refuses the rest.
+    fn preempt(&mut self, unit: Vec<Class>, mut nominations: Vec<Nomination>, needed: usize) {
+        let mut preemption = Preemption::new(self.snapshot.state);
+        let mut postponed = Vec::new();
+        for Class { pods, why } in unit {
+            let Some(demand) = pods.first().map(|pod| &pod.demand) else {
+                continue;
+            };
+            let mut filter = may_help(self.cluster, demand)
+                .then(|| Filter::new(self.cluster, &mut self.snapshot, demand, When::Later).ok())
+                .flatten();
+            let mut rest = pods.as_slice();
+            while let (Some(filter), [pod, others @ ..]) = (&mut filter, rest) {
+                let can_wait = nominations.len() >= needed && pod.nominated().is_none();
+                if can_wait && self.victims + preemption.victims.len() >= VICTIMS_MAX {
+                    postponed.push(pod.clone());
+                } else if let Some(slot) = preemption.nominate(self.cluster, filter, pod) {
+                    nominations.push(Nomination {
+                        pod: pod.clone(),
+                        slot,
+                        why: why.clone(),
+                    });
+                } else {
+                    break;
+                }
+                rest = others;
+            }
+            match preemption.obstacle.take() {
+                Some(budget) => self.refuse(rest, &format!("{why} No preemption: {budget}.")),
+                None => self.refuse(rest, &why),
+            }
+        }
+        if nominations.len() < needed {
+            self.withdraw(&nominations, &preemption.victims, None);
+        } else {
+            self.nominate(nominations, preemption);
+        }
+        // After a pass without evictions the next one would get no further.
+        let wait = if self.victims > 0 {
+            Queue::add
+        } else {
+            Queue::park
+        };
+        for pod in postponed {
+            wait(&mut self.cluster.queue, pod);
+        }
+    }
+}

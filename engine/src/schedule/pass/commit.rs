@@ -1,0 +1,158 @@
+//! Turns what a pass has tried into decisions, or takes it back.
+
+use std::collections::BTreeSet;
+
+use super::{Nomination, Pass, Placement};
+use crate::Write;
+use crate::schedule::demand::Pod;
+use crate::schedule::gang::Gang;
+use crate::schedule::node::{Presence, Slot};
+use crate::schedule::preempt::Preemption;
+use crate::schedule::writes;
+
+/// The bytes of one group of writes. The store refuses a whole command for a write over 5 MiB.
+const GROUP_BYTES_MAX: usize = 4 << 20;
+const TOO_LARGE: &str = "the objects that must be written together for this pod exceed 4 MiB";
+
+/// Members that are bound at once, unless their gang needs more. The next pass binds the rest.
+const TOGETHER: usize = 128;
+
+impl Pass<'_> {
+    /// Binds pods independently of each other.
+    pub(super) fn bind_each(&mut self, placed: Vec<Placement>) {
+        for one in placed {
+            if one.claims.is_empty() {
+                let node = self.cluster.node(one.slot).name.clone();
+                self.decisions.bindings.push((one.pod.object, node));
+                self.cluster.queue.wake_dependents();
+            } else {
+                self.bind_together(&[one], None);
+            }
+        }
+    }
+
+    /// Binds pods and selects the nodes of their claims in one group of writes.
+    pub(super) fn bind_together(&mut self, placed: &[Placement], gang: Option<&Gang<'_>>) {
+        let (mut writes, mut claims) = (Vec::new(), BTreeSet::new());
+        let needed = gang.map_or(0, |gang| gang.needed);
+        for one in placed.iter().take(needed.max(TOGETHER)) {
+            let node = &self.cluster.node(one.slot).name;
+            let binding = writes::bind(self.snapshot.state, &one.pod.object, node, self.stamper);
+            writes.extend(binding.into_iter().flatten());
+            let new = one
+                .claims
+                .iter()
+                .filter(|claim| claims.insert(claim.key().clone()));
+            writes.extend(new.map(|claim| writes::select(claim, node)));
+        }
+        writes.extend(gang.map(|gang| gang.scheduled(self.stamper.at())));
+        let group = writes.into_iter().reduce(Write::and);
+        let pods = placed.iter().map(|one| &one.pod);
+        if is_too_large(group.as_ref()) {
+            if let Some(gang) = gang {
+                self.report(gang, TOO_LARGE);
+            }
+            return self.refuse(pods, TOO_LARGE);
+        }
+        self.cluster
+            .unconfirmed
+            .extend(pods.map(|pod| pod.key().clone()));
+        self.cluster.queue.wake_dependents();
+        // A second write to a claim would conflict. Such pods keep their room, and the next pass binds them.
+        if self.selected.is_disjoint(&claims) {
+            self.selected.extend(claims);
+            self.decisions.others.extend(group);
+        }
+    }
+
+    /// Holds room for pods. Their nominations and the evictions are one group of writes.
+    pub(super) fn nominate(&mut self, nominations: Vec<Nomination>, preemption: Preemption<'_>) {
+        let Preemption {
+            budgets, victims, ..
+        } = preemption;
+        let (state, mut writes) = (self.snapshot.state, Vec::new());
+        for Nomination { pod, slot, why } in &nominations {
+            let node = &self.cluster.node(*slot).name;
+            let why = format!("{why} Waiting for pods of a lower priority to end.");
+            let told = writes::refuse(state, &pod.object, &why, Some(node), self.stamper);
+            if told.is_empty() && !victims.is_empty() {
+                writes.push(Write::unchanged(&pod.object));
+            }
+            writes.extend(told);
+        }
+        for (victim, slot) in &victims {
+            // The uid tells nothing about another namespace.
+            let by = nominations.iter().find(|one| one.slot == *slot);
+            let by = by.map_or("", |one| one.pod.object.meta().uid.as_str());
+            let message = format!(
+                "Preempted by pod {by} on node {}",
+                self.cluster.node(*slot).name
+            );
+            let note = writes::note(&victim.object, "Preempted", &message);
+            writes.extend(writes::evict(
+                state,
+                &note,
+                "PreemptionByScheduler",
+                self.stamper,
+            ));
+        }
+        let group = writes.into_iter().reduce(Write::and);
+        let group = group.map(|group| budgets.charge(group, self.stamper.at()));
+        if is_too_large(group.as_ref()) {
+            return self.withdraw(&nominations, &victims, Some(TOO_LARGE));
+        }
+        if let Some(group) = group {
+            let pods = nominations
+                .iter()
+                .map(|one| &one.pod)
+                .chain(victims.iter().map(|(pod, _)| pod));
+            self.cluster
+                .unconfirmed
+                .extend(pods.map(|pod| pod.key().clone()));
+            self.decisions.others.push(group);
+            self.victims += victims.len();
+            if !victims.is_empty() {
+                self.cluster.queue.wake_all();
+            }
+        }
+        for Nomination { pod, .. } in nominations {
+            self.held.push(pod.key().clone());
+            self.cluster.queue.park(pod);
+        }
+    }
+
+    /// Takes a preemption back, and refuses its pods for their own reasons or for the one given.
+    pub(super) fn withdraw(
+        &mut self,
+        nominations: &[Nomination],
+        victims: &[(Pod, Slot)],
+        why: Option<&str>,
+    ) {
+        for (victim, slot) in victims {
+            self.cluster.place(victim, *slot, Presence::Bound);
+        }
+        for one in nominations {
+            self.refuse([&one.pod], why.unwrap_or(&one.why));
+        }
+    }
+
+    /// Parks pods without any room, and says why.
+    pub(super) fn refuse<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>, why: &str) {
+        for pod in pods {
+            let told = writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
+            self.decisions.others.extend(told);
+            self.cluster.unplace(pod.key());
+            self.cluster.queue.park(pod.clone());
+        }
+    }
+
+    /// Says in a PodGroup's status why it waits.
+    pub(super) fn report(&mut self, gang: &Gang<'_>, why: &str) {
+        let told = gang.unschedulable(why, self.stamper.at());
+        self.decisions.others.extend(told);
+    }
+}
+
+fn is_too_large(group: Option<&Write>) -> bool {
+    group.is_some_and(|group| group.size() > GROUP_BYTES_MAX)
+}

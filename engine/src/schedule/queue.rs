@@ -1,0 +1,127 @@
+//! The pods that wait, by priority and then by age. A refused pod is parked until a change may help it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use skiff_api::{Key, Millis};
+
+use super::demand::Pod;
+
+type Rank = (Reverse<i64>, Millis, Key);
+type Line = BTreeMap<Rank, Pod>;
+
+/// Each waiting pod is in one line, or in the batch of the running pass.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Queue {
+    /// Not tried since they were created or changed.
+    fresh: Line,
+    /// Woken. The line is refilled only when it is empty, so that every parked pod gets its turn.
+    retries: Line,
+    /// Part of every batch, since a pass holds their room.
+    nominated: Line,
+    parked: Parked,
+    /// Parked pods that the placement of another pod may help.
+    dependents: Parked,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Parked {
+    pods: Line,
+    is_woken: bool,
+}
+
+impl Queue {
+    /// Adds a pod that is to be tried.
+    pub(super) fn add(&mut self, pod: Pod) {
+        if pod.nominated().is_some() {
+            self.wake_dependents();
+            self.park(pod);
+        } else {
+            self.fresh.insert(rank(&pod), pod);
+        }
+    }
+
+    /// Adds a pod that was refused.
+    pub(super) fn park(&mut self, pod: Pod) {
+        let line = if pod.nominated().is_some() {
+            &mut self.nominated
+        } else if pod.demand.terms.need_others() || pod.demand.group.is_some() {
+            &mut self.dependents.pods
+        } else {
+            &mut self.parked.pods
+        };
+        line.insert(rank(&pod), pod);
+    }
+
+    pub(super) fn remove(&mut self, pod: &Pod) {
+        let rank = rank(pod);
+        for line in self.lines() {
+            line.remove(&rank);
+        }
+    }
+
+    /// Something has changed that may let any pod fit.
+    pub(super) const fn wake_all(&mut self) {
+        self.parked.is_woken = true;
+        self.wake_dependents();
+    }
+
+    /// A pod was placed.
+    pub(super) const fn wake_dependents(&mut self) {
+        self.dependents.is_woken = true;
+    }
+
+    /// Takes out up to `most` fresh pods and as many woken ones, all nominated ones, and the rest of their groups.
+    pub(super) fn batch(&mut self, most: usize) -> Vec<Pod> {
+        let is_woken = self.dependents.is_woken;
+        if self.retries.is_empty() {
+            for parked in [&mut self.parked, &mut self.dependents] {
+                if std::mem::take(&mut parked.is_woken) {
+                    self.retries.append(&mut parked.pods);
+                }
+            }
+        }
+        let mut batch = Vec::new();
+        for line in [&mut self.fresh, &mut self.retries] {
+            batch.extend(std::iter::from_fn(|| line.pop_first()).take(most));
+        }
+        if is_woken || !batch.is_empty() {
+            batch.extend(std::mem::take(&mut self.nominated));
+        }
+        let groups: BTreeSet<Key> = batch
+            .iter()
+            .filter_map(|(_, pod)| pod.demand.group.clone())
+            .collect();
+        for line in self.lines().into_iter().filter(|_| !groups.is_empty()) {
+            line.retain(|rank, pod| {
+                let is_member = pod
+                    .demand
+                    .group
+                    .as_ref()
+                    .is_some_and(|group| groups.contains(group));
+                batch.extend(is_member.then(|| (rank.clone(), pod.clone())));
+                !is_member
+            });
+        }
+        batch.sort_by(|(a, _), (b, _)| a.cmp(b));
+        batch.into_iter().map(|(_, pod)| pod).collect()
+    }
+
+    const fn lines(&mut self) -> [&mut Line; 5] {
+        [
+            &mut self.fresh,
+            &mut self.retries,
+            &mut self.nominated,
+            &mut self.parked.pods,
+            &mut self.dependents.pods,
+        ]
+    }
+}
+
+fn rank(pod: &Pod) -> Rank {
+    (
+        Reverse(pod.demand.priority),
+        pod.object.meta().created,
+        pod.key().clone(),
+    )
+}

@@ -1,0 +1,169 @@
+//! Moves pods to a node that has just joined, for Deployments that ask for it.
+//!
+//! A move is an eviction, within the disruption budgets. It is made only if the scheduler would put
+//! the replacement on a new node, and the Deployment is spread more evenly then. So moves come to an end.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{annotation, int, text};
+use skiff_api::{Key, Kind, Millis, Object};
+
+use super::choose::Choice;
+use super::cluster::{Cluster, count};
+use super::demand::Pod;
+use super::filter::{Filter, Snapshot};
+use super::node::{Presence, Slot};
+use super::topology::When;
+use super::writes::{evict, note};
+use crate::budget::Budgets;
+use crate::plan::{Controller, Plan};
+use crate::{Stamper, State, Write, event};
+
+/// The annotation of a Deployment whose pods may be moved, if it is `true`.
+const WANTED: &str = "skiff.io/rebalance";
+/// For how long after its creation a node gets pods this way.
+const WINDOW: Duration = Duration::from_secs(600);
+/// The time between two moves in the whole cluster.
+const PAUSE: Duration = Duration::from_secs(10);
+/// The fullest nodes of a Deployment from which a move is tried: each try looks at all nodes.
+const TRIES_MAX: usize = 8;
+
+/// Its one key stands for the cluster.
+pub(crate) const REBALANCE: Controller = Controller {
+    name: "rebalance",
+    wakes: |_, change| {
+        let has_joined = change.key().kind == Kind::Node && change.was.is_none();
+        has_joined.then(Key::least).into_iter().collect()
+    },
+    resync: |_| vec![Key::least()],
+    plan,
+};
+
+fn plan(state: &State, _: &Key, stamper: &mut Stamper) -> Plan {
+    let (now, mut plan) = (stamper.at(), Plan::default());
+    if !state.list(Kind::Node, None).any(|node| is_new(node, now)) {
+        return plan;
+    }
+    let willing: Vec<&Object> = state
+        .list(Kind::Deployment, None)
+        .filter(|deployment| is_willing(&deployment.to_value()))
+        .collect();
+    if willing.is_empty() {
+        return plan;
+    }
+    plan.again_at = Some(now.after(PAUSE));
+    let mut all = willing
+        .iter()
+        .flat_map(|deployment| pods(state, deployment));
+    if all.all(|pod| now.since(last_moved(pod)) >= PAUSE) {
+        let mut cluster = Cluster::read(state);
+        let mut whole = willing
+            .iter()
+            .filter(|deployment| is_whole(state, deployment));
+        plan.writes.extend(
+            whole.find_map(|deployment| move_one(state, &mut cluster, deployment, stamper)),
+        );
+    }
+    plan
+}
+
+/// The replacement of a pod whose template names a node would come back to that node.
+fn is_willing(deployment: &Value) -> bool {
+    annotation(deployment, WANTED) == "true"
+        && text(deployment, "/spec/template/spec/nodeName").is_empty()
+}
+
+fn is_new(node: &Object, now: Millis) -> bool {
+    now.since(node.meta().created) < WINDOW
+}
+
+/// The pods of a Deployment that have not ended.
+fn pods<'a>(state: &'a State, deployment: &'a Object) -> impl Iterator<Item = &'a Object> {
+    state
+        .owned_by(&deployment.meta().uid)
+        .flat_map(|set| state.owned_by(&set.meta().uid))
+        .filter(|pod| pod.key().namespace == deployment.key().namespace)
+        .filter(|pod| pod.pod().is_some_and(|view| !view.phase.is_terminal()))
+}
+
+/// When a pod was created, or its deletion began.
+fn last_moved(pod: &Object) -> Millis {
+    let meta = pod.meta();
+    meta.deletion
+        .map_or(meta.created, |deletion| deletion.due.before(deletion.grace))
+}
+
+/// Whether a Deployment has exactly its replicas, all ready and of one revision.
+fn is_whole(state: &State, deployment: &Object) -> bool {
+    let pods: Vec<_> = pods(state, deployment).collect();
+    usize::try_from(int(&deployment.to_value(), "/spec/replicas")) == Ok(pods.len())
+        && pods.iter().all(|pod| {
+            pod.meta().deletion.is_none()
+                && pod.pod().is_some_and(|view| view.ready)
+                && pod.meta().controller() == pods[0].meta().controller()
+        })
+}
+
+fn move_one(
+    state: &State,
+    cluster: &mut Cluster,
+    deployment: &Object,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let mut pods: Vec<_> = pods(state, deployment)
+        .filter_map(|pod| cluster.placed(pod.key()))
+        .collect();
+    let mut counts = BTreeMap::new();
+    for (_, slot) in &pods {
+        count(&mut counts, *slot, 1);
+    }
+    let on = |slot: Slot| counts.get(&slot).copied().unwrap_or(0);
+    pods.retain(|(pod, slot)| {
+        on(*slot) > 1
+            && pod.demand.is_ours
+            && pod.demand.claims.is_empty()
+            && pod.demand.group.is_none()
+    });
+    pods.sort_by_key(|(pod, slot)| {
+        (
+            Reverse(on(*slot)),
+            *slot,
+            Reverse(pod.object.meta().created),
+        )
+    });
+    pods.dedup_by_key(|(_, slot)| *slot);
+    pods.iter().take(TRIES_MAX).find_map(|(pod, from)| {
+        let to = destination(state, cluster, pod, *from).filter(|to| on(*to) + 1 < on(*from))?;
+        let (old, new) = (&cluster.node(*from).name, &cluster.node(to).name);
+        state
+            .get(&Key::cluster(Kind::Node, new))
+            .filter(|node| is_new(node, stamper.at()))?;
+        let mut budgets = Budgets::new(state);
+        budgets.take(&pod.object).ok()?;
+        let message = format!(
+            "Evicted pod {}: node {old} has {} replicas, and the new node {new} has {}",
+            pod.key().name,
+            on(*from),
+            on(to)
+        );
+        let [of_pod, of_deployment] =
+            [&pod.object, deployment].map(|about| note(about, "Rebalanced", &message));
+        let eviction = evict(state, &of_pod, "RebalancingByScheduler", stamper)?;
+        let told = eviction.and(event::record(state, &of_deployment, stamper));
+        Some(budgets.charge(told, stamper.at()))
+    })
+}
+
+/// Where the scheduler would put a pod's replacement. The cluster is left as it was.
+fn destination(state: &State, cluster: &mut Cluster, pod: &Pod, from: Slot) -> Option<Slot> {
+    cluster.unplace(pod.key());
+    let filter = Filter::new(cluster, &mut Snapshot::new(state), &pod.demand, When::Now);
+    let to = filter
+        .ok()
+        .and_then(|filter| Choice::begin(cluster, filter).place(cluster, pod));
+    cluster.place(pod, from, Presence::Bound);
+    to
+}

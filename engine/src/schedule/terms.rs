@@ -1,0 +1,153 @@
+//! Where a pod wants to be among other pods: affinity, anti-affinity and topology spread, as data.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use skiff_api::json::{entries, int, items, text, texts};
+use skiff_api::{Key, Kind, LabelSelector, Object};
+
+use super::demand::Demand;
+use crate::State;
+
+/// All terms of a pod.
+#[derive(Debug, Default)]
+pub(super) struct Terms {
+    pub(super) affinity: Vec<Term>,
+    pub(super) anti_affinity: Vec<Term>,
+    /// With weights, which are negative for anti-affinity.
+    pub(super) preferred: Vec<(i64, Term)>,
+    pub(super) spread: Vec<Spread>,
+    /// The keys of all pod labels that the terms look at.
+    pub(super) label_keys: BTreeSet<Box<str>>,
+}
+
+/// A selection of pods, and the node label whose values are the domains.
+#[derive(Debug)]
+pub(super) struct Term {
+    pub(super) topology_key: Box<str>,
+    /// `None` selects no pod.
+    selector: Option<LabelSelector>,
+    /// `matchLabelKeys` and `mismatchLabelKeys`: key, the pod's own value, and whether it must be equal.
+    own_labels: Vec<(Box<str>, Box<str>, bool)>,
+    namespaces: Vec<Box<str>>,
+    namespace_selector: Option<LabelSelector>,
+}
+
+/// A topology spread constraint.
+#[derive(Debug)]
+pub(super) struct Spread {
+    pub(super) term: Term,
+    pub(super) is_required: bool,
+    pub(super) max_skew: i64,
+    pub(super) min_domains: i64,
+    pub(super) honours_affinity: bool,
+    pub(super) honours_taints: bool,
+}
+
+impl Terms {
+    /// Reads a pod's spec.
+    pub(super) fn read(pod: &Object, spec: &Value) -> Self {
+        let mut terms = Self::default();
+        let mut read = |term: &Value| {
+            terms.label_keys.extend(label_keys(term).map(Into::into));
+            Term::read(pod, term)
+        };
+        for (side, sign, required) in [
+            ("podAffinity", 1, &mut terms.affinity),
+            ("podAntiAffinity", -1, &mut terms.anti_affinity),
+        ] {
+            let side = &spec["affinity"][side];
+            for term in items(side, "/requiredDuringSchedulingIgnoredDuringExecution") {
+                required.push(read(term));
+            }
+            for entry in items(side, "/preferredDuringSchedulingIgnoredDuringExecution") {
+                let weight = sign * int(entry, "/weight").clamp(0, 100);
+                terms
+                    .preferred
+                    .push((weight, read(&entry["podAffinityTerm"])));
+            }
+        }
+        for entry in items(spec, "/topologySpreadConstraints") {
+            terms.spread.push(Spread {
+                term: read(entry),
+                is_required: entry["whenUnsatisfiable"] != "ScheduleAnyway",
+                max_skew: int(entry, "/maxSkew").max(1),
+                min_domains: int(entry, "/minDomains"),
+                honours_affinity: entry["nodeAffinityPolicy"] != "Ignore",
+                honours_taints: entry["nodeTaintsPolicy"] == "Honor",
+            });
+        }
+        terms
+    }
+
+    /// The weights that a placed pod has for later ones. Required affinity weighs 1, as in Kubernetes.
+    pub(super) fn attractions(&self) -> impl Iterator<Item = (i64, &Term)> {
+        self.preferences()
+            .chain(self.affinity.iter().map(|term| (1, term)))
+    }
+
+    pub(super) fn preferences(&self) -> impl Iterator<Item = (i64, &Term)> {
+        self.preferred.iter().map(|(weight, term)| (*weight, term))
+    }
+
+    /// Whether the placement of another pod can make a node fit.
+    pub(super) fn need_others(&self) -> bool {
+        !self.affinity.is_empty() || self.spread.iter().any(|spread| spread.is_required)
+    }
+}
+
+impl Term {
+    fn read(pod: &Object, term: &Value) -> Self {
+        let namespace_selector = selector(&term["namespaceSelector"]);
+        let mut namespaces: Vec<Box<str>> = texts(term, "/namespaces").map(Into::into).collect();
+        if namespaces.is_empty() && namespace_selector.is_none() {
+            namespaces.push(pod.key().namespace.as_ref().into());
+        }
+        let own = |list, equal| {
+            texts(term, list).filter_map(move |key| {
+                Some((key.into(), pod.meta().labels.get(key)?.into(), equal))
+            })
+        };
+        Self {
+            topology_key: text(term, "/topologyKey").into(),
+            selector: selector(&term["labelSelector"]),
+            own_labels: own("/matchLabelKeys", true)
+                .chain(own("/mismatchLabelKeys", false))
+                .collect(),
+            namespaces,
+            namespace_selector,
+        }
+    }
+
+    /// Whether the pods of a template are selected.
+    pub(super) fn selects(&self, state: &State, pods: &Demand) -> bool {
+        let (labels, mut own) = (&pods.labels, self.own_labels.iter());
+        self.selector
+            .as_ref()
+            .is_some_and(|selector| selector.matches(labels))
+            && own.all(|(key, value, equal)| (labels.get(key) == Some(value)) == *equal)
+            && self.covers(state, &pods.id.namespace)
+    }
+
+    fn covers(&self, state: &State, namespace: &str) -> bool {
+        self.namespaces.iter().any(|name| **name == *namespace)
+            || self.namespace_selector.as_ref().is_some_and(|selector| {
+                let found = state.get(&Key::cluster(Kind::Namespace, namespace));
+                found.is_some_and(|found| selector.matches(&found.meta().labels))
+            })
+    }
+}
+
+fn selector(value: &Value) -> Option<LabelSelector> {
+    value.as_object()?;
+    LabelSelector::from_json(value).ok()
+}
+
+fn label_keys(term: &Value) -> impl Iterator<Item = &str> {
+    let expressions = items(term, "/labelSelector/matchExpressions").iter();
+    entries(term, "/labelSelector/matchLabels")
+        .map(|(key, _)| key)
+        .chain(expressions.map(|expression| text(expression, "/key")))
+        .chain(texts(term, "/matchLabelKeys"))
+        .chain(texts(term, "/mismatchLabelKeys"))
+}
