@@ -110,7 +110,8 @@ impl Object {
             key,
             meta: Meta::read(&value),
             view: View::read(kind, &value),
-            body: body.into_boxed_slice(),
+            // A copy has the exact size, whatever the allocator does with a shrunk buffer.
+            body: body.as_slice().into(),
             json,
             splice,
         };
