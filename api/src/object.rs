@@ -5,6 +5,8 @@
 //! So answering a read copies bytes and encodes nothing. Before the JSON of a custom resource is a line that
 //! names its kind, so that the bytes can be read without its definition.
 
+mod bind;
+
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
@@ -108,7 +110,8 @@ impl Object {
             key,
             meta: Meta::read(&value),
             view: View::read(kind, &value),
-            body: body.into_boxed_slice(),
+            // A copy has the exact size, whatever the allocator does with a shrunk buffer.
+            body: body.as_slice().into(),
             json,
             splice,
         };
