@@ -26,6 +26,7 @@ mod taint;
 mod time;
 mod typed;
 mod view;
+pub mod volume;
 pub mod webhook;
 
 pub use key::{Key, Revision, Uid};

@@ -122,9 +122,10 @@ pub async fn ensure(
     propose(store, writes).await
 }
 
-/// The built-in roles, and the CAs that pods trust.
+/// The built-in roles, the first storage class, and the CAs that pods trust.
 fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     let mut writes = rbac::built_in(state, stamper);
+    writes.extend(skiff_engine::volume::first_class(state, stamper));
     // While a cluster is upgraded some server may not know roles yet.
     let written = write_format(&crate::members::of(state));
     writes.retain(|write| write.format() <= written);

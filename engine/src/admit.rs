@@ -132,6 +132,9 @@ pub fn create(
     if let Some(status) = (rules.first_status)(&value) {
         map(&mut value).insert("status".into(), status);
     }
+    if kind == Kind::PersistentVolumeClaim {
+        crate::volume::complete_claim(request.state, &mut value);
+    }
     if kind == Kind::Ingress {
         ingress_class::begin(request.state, &mut value);
     }

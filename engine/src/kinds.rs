@@ -30,6 +30,9 @@ mod secret;
 mod service;
 mod service_account;
 mod signing_request;
+mod storage_class;
+mod volume;
+mod volume_claim;
 mod warnings;
 mod webhooks;
 mod workload;
@@ -125,6 +128,9 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::Deployment => &deployment::RULES,
         Kind::ReplicaSet => &replica_set::RULES,
         Kind::Lease => &lease::RULES,
+        Kind::PersistentVolume => &volume::RULES,
+        Kind::PersistentVolumeClaim => &volume_claim::RULES,
+        Kind::StorageClass => &storage_class::RULES,
         Kind::Role | Kind::ClusterRole => &role::RULES,
         Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
         Kind::CertificateSigningRequest => &signing_request::RULES,

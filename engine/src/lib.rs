@@ -28,6 +28,7 @@ pub mod service_account;
 mod share;
 mod stamp;
 mod state;
+pub mod volume;
 pub mod webhook;
 
 pub use apply::{Applied, Change, Outcome};

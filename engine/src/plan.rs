@@ -20,6 +20,7 @@ mod deployment;
 mod endpoint_mirror;
 mod endpoint_slice;
 mod endpoints;
+mod ephemeral_volume;
 mod events;
 mod garbage;
 mod ingress_status;
@@ -28,6 +29,8 @@ mod node_cidr;
 mod node_health;
 mod pod_gc;
 mod replica_set;
+mod volume;
+mod volume_claim;
 #[cfg(test)]
 pub(crate) mod world;
 
@@ -35,6 +38,7 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
+pub(crate) use self::garbage::let_go;
 pub use self::ingress_status::{Reached, ingress_statuses};
 pub use self::node_health::{Heartbeats, SILENT_AFTER, node_health};
 pub use self::replica_set::{is_claimed_by, replica_set};
@@ -111,6 +115,9 @@ pub fn controllers() -> Vec<Controller> {
         pod_gc::CONTROLLER,
         events::CONTROLLER,
         node_cidr::CONTROLLER,
+        volume::CONTROLLER,
+        volume_claim::CONTROLLER,
+        ephemeral_volume::CONTROLLER,
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_mirror::CONTROLLER,

@@ -38,8 +38,9 @@ pub use process::{Process, Resize};
 pub use progress::Progress;
 pub use space::MountSpace;
 pub use spec::{
-    Container, ContainerId, ContainerSpec, Credentials, Mount, NetworkSpec, PodRef, PortMapping,
-    Profile, Propagation, Protocol, Resources, SandboxId, SandboxSpec, Security, Shared, Stdin,
+    Container, ContainerId, ContainerSpec, Credentials, Driver, Mount, NetworkSpec, PodRef,
+    PortMapping, Profile, Propagation, Protocol, Resources, SandboxId, SandboxSpec, Security,
+    Shared, Stdin,
 };
 
 /// An answer that is being waited for. Dropping it abandons the wait, not the work: the Engine may
@@ -68,6 +69,9 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Where the engine looks up the paths of [`Mount`]s.
     fn mount_space(&self) -> Answer<'_, MountSpace>;
+
+    /// Removes a volume of a [`Driver`] with its data. One that does not exist counts as removed.
+    fn remove_volume<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
 
     /// Makes ready what every pod of the node needs: the pause image and the node's network, which
     /// is remembered: a sandbox that finds it lost makes it again.

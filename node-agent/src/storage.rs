@@ -12,6 +12,7 @@ use skiff_api::quantity;
 
 pub use walk::Walk;
 pub use watch::Watch;
+pub(crate) use watch::folder;
 
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::pod_limit::{PodLimit, limit};

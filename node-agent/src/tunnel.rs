@@ -10,6 +10,7 @@ mod logs;
 mod session;
 #[cfg(test)]
 mod tests;
+mod volumes;
 mod word;
 
 use std::collections::BTreeSet;
@@ -71,6 +72,8 @@ pub struct Tunnel {
     pub runtime: Arc<dyn Runtime>,
     /// Where images go that people send.
     pub images: Loader,
+    /// The node's volumes.
+    pub volumes: crate::volumes::Volumes,
     /// What exists.
     pub view: watch::Receiver<View>,
     /// Up to which revision the endpoints of services are in effect on this node; 0 while nobody

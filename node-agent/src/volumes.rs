@@ -2,18 +2,23 @@
 //! Everything here is idempotent: making volumes again only writes what has changed.
 //! All calls touch the disk: callers keep them off the async threads.
 
+mod archive;
 mod atomic;
 mod below;
+mod claim;
 mod content;
 mod empty_dir;
 mod entries;
 mod host_path;
 mod image;
+mod managed;
 mod mounted;
 mod mounts;
+mod nfs;
 mod stage;
 #[cfg(test)]
 mod tests;
+mod tree;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -22,7 +27,9 @@ use std::path::{Path, PathBuf};
 
 use skiff_api::k8s_openapi::api::core::v1::Volume;
 
+pub(crate) use claim::{Claimed, claim_name};
 pub use content::{Content, ContentError, holds_files, wanted};
+pub use managed::Managed;
 pub use mounts::{Mounts, Start};
 pub use stage::Stage;
 
@@ -105,6 +112,14 @@ pub enum VolumeError {
         /// The path.
         path: String,
     },
+    /// Only the engine sees the files of a driver's volume.
+    #[error(
+        "volume {volume:?}: a Docker volume has no subPath, mountPropagation or recursiveReadOnly"
+    )]
+    Driver {
+        /// The volume's name.
+        volume: String,
+    },
     /// Mounts that appear below a `subPath` cannot be passed on.
     #[error("volume {volume:?}: mountPropagation with a subPath is not supported by this node")]
     Propagation {
@@ -128,6 +143,7 @@ pub struct Given<'a> {
 #[derive(Clone, Debug)]
 pub struct Volumes {
     root: PathBuf,
+    managed: Managed,
 }
 
 impl Volumes {
@@ -136,6 +152,7 @@ impl Volumes {
     pub fn new(data_dir: &Path) -> Self {
         Self {
             root: data_dir.join("pods"),
+            managed: Managed::new(data_dir),
         }
     }
 
@@ -172,6 +189,10 @@ impl Volumes {
         }
         if let Some(source) = &volume.host_path {
             return host_path::check(&volume.name, source);
+        }
+        if volume.nfs.is_some() || claim_name(pod, volume).is_some() {
+            // Attached before, and never refreshed.
+            return Ok(());
         }
         if volume.image.is_some() {
             // Unpacked before: its content never changes.

@@ -1,6 +1,7 @@
 //! Does what was planned for one pod, step by step. Decides nothing: a step that fails is noted,
 //! the steps that need it are left out, and the next plan takes it from there.
 
+mod claims;
 mod ephemeral;
 mod grant;
 mod image;
@@ -21,6 +22,7 @@ use skiff_api::Millis;
 use skiff_network::Catalog;
 use tokio::sync::{Semaphore, watch};
 
+pub(crate) use image_volume::Pieces;
 pub use last_read::LastRead;
 pub use names::Names;
 pub use tokens::Tokens;

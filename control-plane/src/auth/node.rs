@@ -14,7 +14,7 @@ use skiff_api::identity::ROOT_CA;
 use skiff_api::json::{at, items, text};
 use skiff_api::{Key, Kind, Object, Subresource};
 use skiff_engine::network::{CONFIG_NAME, CONFIG_NAMESPACE};
-use skiff_engine::{State, service_account};
+use skiff_engine::{State, service_account, volume};
 
 use super::{Attributes, Change, Origin, gateway};
 use crate::succession;
@@ -38,6 +38,9 @@ pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool 
             what.verb == "create"
                 && pods_in(node, what, state)
                     .any(|pod| what.name == Some(service_account::name(&pod.to_value())))
+        }
+        (Kind::PersistentVolumeClaim | Kind::PersistentVolume, None) => {
+            what.verb == "get" && mounts(node, what, state)
         }
         // Which event it is, the change tells.
         (Kind::Event, None) => what.verb == "create" || writes,
@@ -149,4 +152,22 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
         return false;
     }
     for_pods() || (gateway::is_approved(node, state) && gateway::is_served(namespace, name, state))
+}
+
+/// Whether one of the node's pods names the claim, or the claim that the volume is bound to.
+fn mounts(node: &str, what: &Attributes<'_>, state: &State) -> bool {
+    let asked = Key::new(
+        what.kind,
+        what.namespace.unwrap_or(""),
+        what.name.unwrap_or(""),
+    );
+    let leads_there = |claim: &Key| {
+        let bound = state
+            .get(claim)
+            .and_then(|claim| volume::bound_volume(state, &claim.to_value()));
+        bound.is_some_and(|bound| *bound.key() == asked)
+    };
+    let mut claims = state.pods_on(node).flat_map(volume::claims_of);
+    claims
+        .any(|claim| claim == asked || (what.kind == Kind::PersistentVolume && leads_there(&claim)))
 }

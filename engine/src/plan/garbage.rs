@@ -253,7 +253,7 @@ fn waits_for(state: &State, object: &Object, owner: &Uid) -> bool {
 }
 
 /// Takes a finalizer off an object, which goes if it was the last.
-fn let_go(object: &Object, finalizer: &str) -> Write {
+pub(crate) fn let_go(object: &Object, finalizer: &str) -> Write {
     let mut draft = Draft::of(object);
     draft.retain("finalizers", |entry| entry != finalizer);
     let freed = draft.object();

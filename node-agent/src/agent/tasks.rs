@@ -104,6 +104,7 @@ impl Agent {
             heartbeat: self.config.heartbeat,
             runtime: Arc::clone(&self.runtime),
             images: loader,
+            volumes: Volumes::new(&self.config.data_dir),
             view: shown,
             applied,
             connected,

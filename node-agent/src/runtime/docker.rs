@@ -26,6 +26,7 @@ mod process;
 mod space;
 mod stock;
 mod update;
+mod volume;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -213,6 +214,10 @@ impl Runtime for DockerRuntime {
             .await
             .map(drop)
         })
+    }
+
+    fn remove_volume<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+        Box::pin(volume::remove(&self.docker, name))
     }
 
     fn mount_space(&self) -> Answer<'_, MountSpace> {

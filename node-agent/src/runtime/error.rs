@@ -43,6 +43,8 @@ pub enum Step {
     LoadImages,
     /// Removing an image.
     RemoveImage,
+    /// Removing a driver's volume.
+    RemoveVolume,
     /// Asking how full the disk is.
     Disk,
     /// Reading a container's log.
@@ -76,6 +78,7 @@ impl fmt::Display for Step {
             Self::PullImage => "pull image",
             Self::LoadImages => "load images",
             Self::RemoveImage => "remove image",
+            Self::RemoveVolume => "remove volume",
             Self::Disk => "look at the engine's disk",
             Self::Logs => "read the log",
             Self::Exec => "run a command",

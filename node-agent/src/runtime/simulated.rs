@@ -195,6 +195,10 @@ impl Runtime for SimRuntime {
         self.call(Step::Ping, |_, _| Ok(()))
     }
 
+    fn remove_volume<'a>(&'a self, _: &'a str) -> Answer<'a, ()> {
+        self.call(Step::RemoveVolume, |_, _| Ok(()))
+    }
+
     fn mount_space(&self) -> Answer<'_, MountSpace> {
         Box::pin(std::future::ready(Ok(MountSpace::own())))
     }

@@ -252,6 +252,17 @@ pub struct Mount {
     pub read_only: bool,
     /// What becomes of mounts below it that appear while the container runs.
     pub propagation: Propagation,
+    /// With a driver, `source` is the name of a volume of the engine, which is made if it is missing.
+    pub driver: Option<Driver>,
+}
+
+/// A volume driver of the engine.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Driver {
+    /// Its name.
+    pub name: String,
+    /// What it makes a volume with.
+    pub options: Vec<(String, String)>,
 }
 
 impl Mount {
@@ -263,6 +274,7 @@ impl Mount {
             target: target.into(),
             read_only: false,
             propagation: Propagation::None,
+            driver: None,
         }
     }
 }

@@ -105,7 +105,7 @@ impl Watch {
 }
 
 /// What a folder takes on the disk, in bytes.
-async fn folder(path: PathBuf) -> io::Result<i64> {
+pub(crate) async fn folder(path: PathBuf) -> io::Result<i64> {
     let mut walk = tokio::task::spawn_blocking(move || Walk::new(&path)).await??;
     loop {
         let began = Instant::now();

@@ -69,6 +69,7 @@ impl Tunnel {
             }
             ("POST", ["pods", uid, "session"]) => self.session(uid, request.into_body()).await,
             ("POST", ["images"]) => Ok(self.load_images(request.into_body()).await),
+            (_, ["volumes" | "docker-volumes", ..]) => self.volume(&path, request).await,
             ("CONNECT", _) => self.connect(request).await.map(|()| Answer::default()),
             ("GET", _) => Err(Status::failure(
                 Reason::NotFound,
@@ -124,7 +125,7 @@ fn refusal(status: &Status) -> Answer {
     whole(code, "application/json", body.into())
 }
 
-fn whole(code: StatusCode, content_type: &'static str, body: Bytes) -> Answer {
+pub(super) fn whole(code: StatusCode, content_type: &'static str, body: Bytes) -> Answer {
     let body = Full::new(body).map_err(|never| match never {});
     let mut answer = Response::new(BodyExt::boxed_unsync(body));
     *answer.status_mut() = code;

@@ -105,7 +105,7 @@ const fn mode(group: Option<u32>) -> u32 {
 
 /// Makes a directory where everybody may write. Somebody else may have made one of that name, or a
 /// link to somewhere else.
-fn make_own(dir: &Path) -> io::Result<()> {
+pub(super) fn make_own(dir: &Path) -> io::Result<()> {
     match fs::DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => return made,

@@ -15,7 +15,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount_remount, unmount};
 const TABLE: &str = "/proc/thread-self/mountinfo";
 
 /// The options of a mount that have to be said again when it is changed.
-const OPTIONS: [(&str, MountFlags); 6] = [
+pub(super) const OPTIONS: [(&str, MountFlags); 6] = [
     ("nosuid", MountFlags::NOSUID),
     ("nodev", MountFlags::NODEV),
     ("noexec", MountFlags::NOEXEC),

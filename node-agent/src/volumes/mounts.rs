@@ -126,16 +126,26 @@ impl Volumes {
             volume: mount.name.clone(),
         })?;
         let holds_files = content::holds_files(volume);
-        let dir = self.dir(start.pod, volume);
-        if volume.name == crate::account::VOLUME {
-            // A pod that an older agent has started gets its token with the next refresh.
-            fs::create_dir_all(&dir).map_err(|source| VolumeError::Disk {
-                volume: volume.name.clone(),
-                step: "create",
-                path: dir.clone(),
-                source,
-            })?;
-        }
+        let claimed = self.claimed(start.pod, volume)?;
+        let read_only =
+            mount.read_only == Some(true) || claimed.as_ref().is_some_and(|one| one.read_only);
+        let dir = match claimed.map(|claimed| self.locate(start.pod, volume, claimed)) {
+            None => self.dir(start.pod, volume),
+            Some((dir, None)) => dir,
+            Some((name, driver)) => {
+                let whole = Mount::new(name, absolute(&mount.mount_path));
+                return of_driver(
+                    start,
+                    mount,
+                    Mount {
+                        read_only,
+                        driver,
+                        ..whole
+                    },
+                );
+            }
+        };
+        make_token_dir(volume, &dir)?;
         let below = sub_path(mount, start.env)?;
         let propagation = propagation(mount, &below)?;
         let (source, shape) = if below.is_empty() {
@@ -155,12 +165,31 @@ impl Volumes {
             below: below.into(),
         });
         let mount = Mount {
-            read_only: mount.read_only.unwrap_or(false) || holds_files || volume.image.is_some(),
+            read_only: read_only || holds_files || volume.image.is_some(),
             propagation,
             ..Mount::new(source, absolute(&mount.mount_path))
         };
         Ok(Found { mount, shape, room })
     }
+}
+
+/// A pod that an older agent has started gets its token with the next refresh.
+fn make_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
+    if volume.name != crate::account::VOLUME {
+        return Ok(());
+    }
+    fs::create_dir_all(dir).map_err(super::claim::failed(volume, "create", dir))
+}
+
+/// The engine mounts a driver's volume as a whole.
+fn of_driver(start: &Start<'_>, asked: &VolumeMount, mount: Mount) -> Result<Found, VolumeError> {
+    let is_plain = sub_path(asked, start.env)?.is_empty()
+        && propagation(asked, "")? == Propagation::None
+        && asked.recursive_read_only.as_deref() != Some("Enabled");
+    let (shape, room, volume) = (Shape::Folder, None, asked.name.clone());
+    is_plain
+        .then_some(Found { mount, shape, room })
+        .ok_or(VolumeError::Driver { volume })
 }
 
 /// Has the engine find what is at a path below a volume just now.

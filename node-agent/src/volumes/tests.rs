@@ -164,7 +164,7 @@ fn what_cannot_be_made_says_why() {
         ),
         (
             "a kind that is not supported",
-            json!({"nfs": {"server": "s", "path": "/"}}),
+            json!({"csi": {"driver": "d"}}),
             "volume \"v\": its kind of source is not supported by this node",
         ),
         (

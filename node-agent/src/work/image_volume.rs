@@ -54,11 +54,7 @@ impl Work {
         let made = runtime.image_files(&container, &image).await;
         let (id, archive) = made.map_err(|error| sort_out(error, FailureKind::Volume))?;
         let (volumes, pod, volume) = (self.tools.volumes.clone(), Arc::clone(pod), volume.clone());
-        let archive = Pieces {
-            archive,
-            rest: Bytes::new(),
-            runtime: Handle::current(),
-        };
+        let archive = Pieces::new(archive);
         let unpacked = on_disk(move || volumes.unpack(&pod, &volume, archive)).await;
         let removed = runtime.remove_container(&id).await;
         unpacked.and(removed.map_err(Stopped::Runtime))
@@ -66,11 +62,21 @@ impl Work {
 }
 
 /// An archive that comes in pieces, for a thread that may wait for them.
-struct Pieces {
+pub(crate) struct Pieces {
     archive: Archive,
     /// What is left of the last piece.
     rest: Bytes,
     runtime: Handle,
+}
+
+impl Pieces {
+    pub(crate) fn new(archive: Archive) -> Self {
+        Self {
+            archive: archive.fuse().boxed(),
+            rest: Bytes::new(),
+            runtime: Handle::current(),
+        }
+    }
 }
 
 impl Read for Pieces {

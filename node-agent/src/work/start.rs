@@ -44,6 +44,7 @@ impl Work {
             let message = unmet.join("; ");
             return Err(Stopped::Failed(FailureKind::Unsupported, message));
         }
+        self.tools.attach_claims(&pod).await?;
         self.image_volumes(&pod).await?;
         self.tools.make_volumes(&pod).await?;
         let mut spec = blueprint::sandbox(&pod, attempt);

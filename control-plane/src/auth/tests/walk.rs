@@ -127,6 +127,7 @@ fn object(kind: Kind, whose: Whose) -> Value {
         object["metadata"]["deletionTimestamp"] = "2100-01-01T00:00:00Z".into();
         object["metadata"]["deletionGracePeriodSeconds"] = 1_000_000.into();
         object["spec"] = json!({"nodeName": node, "serviceAccountName": name,
+            "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": name}}],
             "containers": [{"name": "c", "image": "i", "envFrom": [
                 {"configMapRef": {"name": name}}, {"secretRef": {"name": name}}]}]});
     } else if kind == Kind::Event {
@@ -139,6 +140,11 @@ fn object(kind: Kind, whose: Whose) -> Value {
         object["source"] = json!({"host": node});
         object["involvedObject"] =
             json!({"apiVersion": api, "kind": about, "namespace": "d", "name": name});
+    } else if kind == Kind::PersistentVolumeClaim {
+        object["metadata"]["uid"] = name.into();
+        object["spec"] = json!({"volumeName": name});
+    } else if kind == Kind::PersistentVolume {
+        object["spec"] = json!({"claimRef": {"namespace": "d", "name": name, "uid": name}});
     } else if kind == Kind::Secret {
         object["type"] = "kubernetes.io/tls".into();
         object["data"] = json!({"tls.crt": "", "tls.key": ""});

@@ -87,6 +87,10 @@ fn source(kind: &str, at: &At<'_, '_>, errors: &mut Errors) {
                 errors.not_supported(&policy, &PULL_POLICIES);
             }
         }
+        "nfs" => crate::kinds::volume::validate_nfs(at, errors),
+        "ephemeral" => {
+            crate::kinds::volume_claim::validate(&at.field("volumeClaimTemplate"), errors)
+        }
         "persistentVolumeClaim" if at.field("claimName").text().is_empty() => {
             errors.required(&at.field("claimName"), "");
         }

@@ -263,7 +263,12 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
         .ok_or_else(|| refused(format!("the path {} is not UTF-8", mount.source.display())))?;
     Ok(EngineMount {
         // As a bind mount of the `Mounts` kind: a missing source is an error, not a new directory.
-        typ: Some(MountType::BIND),
+        typ: Some(if mount.driver.is_some() {
+            MountType::VOLUME
+        } else {
+            MountType::BIND
+        }),
+        volume_options: mount.driver.as_ref().map(super::volume::options),
         source: Some(source.to_owned()),
         target: Some(mount.target.clone()),
         read_only: Some(mount.read_only),

@@ -1,0 +1,125 @@
+//! PersistentVolumeClaims: what a user asks of a volume. Only the size changes later.
+
+use serde_json::{Value, json};
+use skiff_api::json::{self, flag, items, text};
+use skiff_api::volume::{capacity, directory, request};
+use skiff_api::{Kind, Object, quantity};
+
+use super::column::{AGE, Column, NAME};
+use super::volume::{CLASS, MODE, STATUS, modes, validate_selector, validate_terms};
+use super::{PLAIN, Rules};
+use crate::State;
+use crate::admit::field::{At, Errors};
+use crate::admit::{entry, fill};
+use crate::volume::{bound_volume, class_of};
+
+pub(super) static RULES: Rules = Rules {
+    default: |claim| fill(entry(claim, "spec"), "volumeMode", "Filesystem"),
+    first_status: |_| Some(json!({"phase": "Pending"})),
+    validate,
+    validate_update,
+    validate_among,
+    warn: |claim, found| {
+        let spec = claim.field("spec");
+        found.ignored(&spec, &["volumeAttributesClassName"]);
+        found.ignored(&spec.field("resources"), &["limits"]);
+    },
+    columns: &[
+        NAME,
+        STATUS,
+        Column::text("Volume", |claim, _| text(claim, "/spec/volumeName").into()),
+        Column::text("Capacity", |claim, _| {
+            text(claim, "/status/capacity/storage").into()
+        }),
+        Column::text("Access Modes", |claim, _| {
+            modes(claim, "/status/accessModes")
+        }),
+        CLASS,
+        AGE,
+        MODE,
+    ],
+    ..PLAIN
+};
+
+/// Checks a claim, or a template of claims.
+pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
+    let spec = claim.field("spec");
+    validate_terms(
+        &spec,
+        &spec.field("resources").field("requests").key("storage"),
+        errors,
+    );
+    validate_selector(&spec.field("selector"), errors);
+    for source in [spec.field("dataSource"), spec.field("dataSourceRef")] {
+        if source.exists() {
+            errors.forbidden(
+                &source,
+                "new volumes are empty; `skiff volume restore` fills one",
+            );
+        }
+    }
+}
+
+fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
+    let (old, new) = (old.field("spec"), new.field("spec"));
+    let set_once = ["storageClassName", "volumeName"]
+        .into_iter()
+        .filter(|name| old.field(name).exists());
+    for name in set_once.chain(["accessModes", "selector"]) {
+        if old.field(name).value() != new.field(name).value() {
+            errors.forbidden(&new.field(name), "is immutable after creation");
+        }
+    }
+}
+
+fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: &mut Errors) {
+    let Some(claim) = at.value() else { return };
+    let before = old.map(|old| request(&old.to_value()));
+    if before == Some(request(claim)) {
+        return;
+    }
+    let resize = before.and_then(|before| resize_refusal(state, claim, before));
+    if let Some(why) = resize
+        .map(str::to_owned)
+        .or_else(|| range_refusal(state, claim))
+    {
+        errors.forbidden(
+            &at.field("spec")
+                .field("resources")
+                .field("requests")
+                .key("storage"),
+            &why,
+        );
+    }
+}
+
+fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static str> {
+    let volume = bound_volume(state, claim)?.to_value();
+    if request(claim) < before {
+        return Some("field can not be less than previous value");
+    }
+    let is_allowed =
+        class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
+    let fits = request(claim) <= capacity(&volume) || (is_allowed && directory(&volume).is_some());
+    (!fits).then_some("only directories that Skiff has made can grow, and their class must have allowVolumeExpansion")
+}
+
+/// Why the LimitRanges of its namespace refuse a claim.
+fn range_refusal(state: &State, claim: &Value) -> Option<String> {
+    let asked = request(claim);
+    state
+        .list(Kind::LimitRange, Some(json::namespace(claim)))
+        .find_map(|range| {
+            let range = range.to_value();
+            let mut limits = items(&range, "/spec/limits").iter();
+            let limit = limits.find(|limit| text(limit, "/type") == "PersistentVolumeClaim")?;
+            let (min, max) = (text(limit, "/min/storage"), text(limit, "/max/storage"));
+            if quantity::units(min).is_ok_and(|min| asked < min) {
+                return Some(format!(
+                    "minimum storage usage per PersistentVolumeClaim is {min}"
+                ));
+            }
+            let is_over = quantity::units(max).is_ok_and(|max| asked > max);
+            is_over.then(|| format!("maximum storage usage per PersistentVolumeClaim is {max}"))
+        })
+}

@@ -1,0 +1,91 @@
+//! The phase of each volume, and its end. A claim that is merely absent never costs data: only a deletion
+//! of the claim or of the volume does.
+
+use serde_json::{Value, json};
+use skiff_api::json::{annotation, text};
+use skiff_api::volume::{self, COPY_OF, TAKEN};
+use skiff_api::{Key, Kind, Object};
+
+use super::deletion::{self, Haste};
+use super::{Controller, Plan, all, let_go};
+use crate::volume::chores::{is_disposable, removal};
+use crate::volume::copies::COPY_MAX;
+use crate::volume::{VOLUME_PROTECTION, holder, protect};
+use crate::{Change, Draft, Stamper, State, Write};
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "volume",
+    wakes,
+    resync: |state| all(state, Kind::PersistentVolume),
+    plan,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    match (change.key().kind, &change.was, &change.now) {
+        (Kind::PersistentVolume, ..) => vec![change.key().clone()],
+        (Kind::PersistentVolumeClaim, Some(claim), None) => {
+            volume::volume_ref(&claim.to_value()).into_iter().collect()
+        }
+        (Kind::Node, _, None) => all(state, Kind::PersistentVolume),
+        _ => Vec::new(),
+    }
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    let Some(object) = state.get(key) else {
+        return plan;
+    };
+    let mut draft = Draft::of(object);
+    let (meta, volume) = (object.meta(), &mut draft.value);
+    if holder(state, volume).is_some() {
+        // The claim's plan writes it.
+        return plan;
+    }
+    let is_protected = meta
+        .finalizers
+        .iter()
+        .any(|one| &**one == VOLUME_PROTECTION);
+    let is_partial =
+        !annotation(volume, COPY_OF).is_empty() && annotation(volume, TAKEN).is_empty();
+    if meta.deletion.is_some() && is_protected && removal(state, volume).is_none() {
+        plan.writes.push(let_go(object, VOLUME_PROTECTION));
+    } else if meta.deletion.is_none() && is_partial && stamper.at().since(meta.created) > COPY_MAX {
+        plan.writes.extend(reclaim(state, object, stamper));
+    } else {
+        protect(volume, VOLUME_PROTECTION);
+        volume["status"] = status(volume);
+        plan.change(draft);
+    }
+    plan.again_if_written(stamper.at());
+    plan
+}
+
+/// The status of a volume without a claim.
+fn status(volume: &Value) -> Value {
+    let (reason, message) = match annotation(volume, COPY_OF) {
+        _ if volume["metadata"]["deletionTimestamp"].is_string() && is_disposable(volume) => {
+            ("Removing", "waiting for its node to remove the data".into())
+        }
+        "" if text(volume, "/spec/claimRef/uid").is_empty() => return json!({"phase": "Available"}),
+        "" => (
+            "DataKept",
+            "its claim is gone; remove spec.claimRef to use the data again, or delete the volume"
+                .into(),
+        ),
+        claim if annotation(volume, TAKEN).is_empty() => {
+            ("Copying", format!("an incomplete copy of {claim}"))
+        }
+        claim => (
+            "Copy",
+            format!("{claim} as of {}", annotation(volume, TAKEN)),
+        ),
+    };
+    json!({"phase": "Released", "reason": reason, "message": message})
+}
+
+/// Deletes a volume if its policy says so and Skiff can remove its data.
+pub(super) fn reclaim(state: &State, volume: &Object, stamper: &mut Stamper) -> Option<Write> {
+    is_disposable(&volume.to_value())
+        .then(|| deletion::delete(state, volume, Haste::Graceful, None, stamper))?
+}

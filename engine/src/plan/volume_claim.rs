@@ -1,0 +1,209 @@
+//! Binds each claim to a volume, keeps it while pods use it, and says what is wrong with it.
+//! A claim and its volume change in one group of writes, so no volume is ever bound twice.
+
+mod choose;
+
+use serde_json::Value;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{self, LAST_BACKUP_AT};
+use skiff_api::{Key, Kind, Object};
+
+use super::condition::{self, Condition};
+use super::{Controller, Plan, all};
+use crate::event::{self, Note, Severity};
+use crate::volume::copies::MOVING;
+use crate::volume::{
+    CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
+    is_ready, mentions, users,
+};
+use crate::{Change, Draft, Stamper, State, Write};
+
+/// The condition of a claim that waits or is in trouble. Its reason says which.
+const ATTENTION: &str = "NeedsAttention";
+/// The one reason that is no warning.
+const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
+
+/// A reason and a message.
+type Trouble = (&'static str, String);
+
+pub(super) const CONTROLLER: Controller = Controller {
+    name: "volume_claim",
+    wakes,
+    resync: |state| all(state, Kind::PersistentVolumeClaim),
+    plan,
+};
+
+fn wakes(state: &State, change: &Change) -> Vec<Key> {
+    let (was, now) = (change.was.as_ref(), change.now.as_ref());
+    let unbound = || {
+        let claims = state.list(Kind::PersistentVolumeClaim, None);
+        claims
+            .filter(|claim| !mentions(claim, r#""phase":"Bound""#))
+            .map(|claim| claim.key().clone())
+    };
+    let is_placed = |pod: Option<&Object>| {
+        pod.and_then(Object::pod)
+            .is_some_and(|pod| pod.node.is_some())
+    };
+    let ready = |node: Option<&Object>| node.and_then(Object::node).map(|node| node.ready);
+    match change.key().kind {
+        Kind::PersistentVolumeClaim => vec![change.key().clone()],
+        Kind::Pod if is_placed(was) != is_placed(now) => {
+            now.or(was).map(claims_of).unwrap_or_default()
+        }
+        Kind::Node if ready(was) != ready(now) => all(state, Kind::PersistentVolumeClaim),
+        Kind::StorageClass => unbound().collect(),
+        Kind::PersistentVolume => {
+            let sides = was.into_iter().chain(now);
+            let claims = sides.map(|side| volume::claim_ref(&side.to_value()));
+            claims
+                .flat_map(|claim| claim.map_or_else(|| unbound().collect(), |claim| vec![claim]))
+                .collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
+    let mut plan = Plan::default();
+    let Some(claim) = state.get(key) else {
+        return plan;
+    };
+    let mut draft = Draft::of(claim);
+    if !annotation(&draft.value, MOVING).is_empty() && active_users(state, key).next().is_some() {
+        draft.annotate(MOVING, None);
+    }
+    let (other, trouble) = if claim.meta().deletion.is_none() {
+        complete_claim(state, &mut draft.value);
+        settle(state, &mut draft, stamper)
+    } else if let Some((pod, _)) = users(state, key).next() {
+        (
+            None,
+            Some((
+                "InUse",
+                format!("the claim is deleted once pod {} is gone", pod.key().name),
+            )),
+        )
+    } else {
+        plan.writes.extend(release(state, claim, stamper));
+        return plan;
+    };
+    let event = report(state, claim, &mut draft.value, trouble, stamper);
+    let own = draft
+        .write()
+        .or_else(|| other.is_some().then(|| Write::unchanged(claim)));
+    plan.writes
+        .extend(own.into_iter().chain(other).chain(event).reduce(Write::and));
+    plan
+}
+
+/// Binds a claim, or keeps it bound. Returns the write of its volume.
+fn settle(
+    state: &State,
+    claim: &mut Draft,
+    stamper: &mut Stamper,
+) -> (Option<Write>, Option<Trouble>) {
+    let bound = bound_volume(state, &claim.value).map(Draft::of);
+    let mut found = match bound.map_or_else(|| choose::volume(state, claim, stamper), Ok) {
+        Ok(found) => found,
+        Err(trouble) => {
+            let was_bound = matches!(text(&claim.value, "/status/phase"), "Bound" | "Lost");
+            claim.value["status"]["phase"] = if was_bound { "Lost" } else { "Pending" }.into();
+            return (None, Some(trouble));
+        }
+    };
+    let (claim, volume) = (&mut claim.value, &mut found.value);
+    // Admission has asked the class. A directory grows by its number alone.
+    if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {
+        volume["spec"]["capacity"]["storage"] =
+            claim["spec"]["resources"]["requests"]["storage"].clone();
+    }
+    bind(claim, volume);
+    let trouble = lost_node(state, claim, volume).or_else(|| overfull(volume));
+    (found.write(), trouble)
+}
+
+fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
+    let node = volume::node(volume).filter(|node| !is_ready(state, node))?;
+    let (reason, is) = match find_node(state, node) {
+        Some(_) => ("NodeNotReady", "is not ready"),
+        None => ("NodeGone", "is not in the cluster"),
+    };
+    let restore = format!(
+        "skiff volume restore {} -n {}",
+        json::name(claim),
+        json::namespace(claim)
+    );
+    let help = match annotation(volume, LAST_BACKUP_AT) {
+        _ if volume::directory(volume).is_none() => String::new(),
+        "" => format!(", or run `{restore} --from FILE` if you have a backup"),
+        at => format!(", or run `{restore}` for the backup of {at}"),
+    };
+    Some((
+        reason,
+        format!(
+            "the data is on node {node}, which {is}. Bring the node back{help}, or delete the claim to begin anew"
+        ),
+    ))
+}
+
+fn overfull(volume: &Value) -> Option<Trouble> {
+    let size = text(volume, "/spec/capacity/storage");
+    (volume::used(volume)? > volume::capacity(volume)).then(|| {
+        ("OverCapacity", format!("the volume holds more than its {size} and can fill the node's disk; remove data or request more"))
+    })
+}
+
+/// Sets the claim's condition. Returns an event if that is news.
+fn report(
+    state: &State,
+    about: &Object,
+    claim: &mut Value,
+    trouble: Option<Trouble>,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let status = &mut claim["status"];
+    let Some((reason, message)) = &trouble else {
+        condition::remove(status, ATTENTION);
+        return None;
+    };
+    let is_news = condition::find(status, ATTENTION).is_none_or(|old| old["message"] != *message);
+    let (severity, word) = if *reason == FIRST_CONSUMER {
+        (Severity::Normal, "False")
+    } else {
+        (Severity::Warning, "True")
+    };
+    condition::set(
+        status,
+        &Condition {
+            kind: ATTENTION,
+            status: word,
+            reason,
+            message,
+        },
+        stamper.at(),
+    );
+    let note = Note {
+        about,
+        severity,
+        reason,
+        message,
+        source: "persistentvolume-controller",
+    };
+    is_news.then(|| event::record(state, &note, stamper))
+}
+
+/// Removes a deleted claim that nothing else holds, and marks its volume in the same group.
+fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write> {
+    if claim
+        .meta()
+        .finalizers
+        .iter()
+        .any(|one| &**one != CLAIM_PROTECTION)
+    {
+        return None;
+    }
+    let volume = bound_volume(state, &claim.to_value());
+    let reclaimed = volume.and_then(|volume| super::volume::reclaim(state, volume, stamper));
+    Some(reclaimed.into_iter().fold(Write::remove(claim), Write::and))
+}

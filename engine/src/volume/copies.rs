@@ -1,0 +1,243 @@
+//! The writes around a backup, a restore or a move. Data is only ever copied into a new directory, which has a
+//! PersistentVolume of its own. One group of writes then exchanges the directories of that copy and of the claim.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::annotation;
+use skiff_api::volume::{self, COPY_OF, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED};
+use skiff_api::{Key, Kind, Object};
+
+use super::{
+    SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_ready,
+    local_source, place,
+};
+use crate::plan::deletion::{self, Haste};
+use crate::{Draft, Stamper, State, Write};
+
+/// How long copying may take. An incomplete copy of this age is deleted.
+pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
+/// Annotation of a claim: the copy that it moves to. The claim's plan removes it when a pod uses the claim.
+pub(crate) const MOVING: &str = "skiff.io/moving-to";
+/// Annotation of a copy: `Backup`, `Restore` or `Move`.
+const PURPOSE: &str = "skiff.io/copied-for";
+
+/// A claim whose data is copied.
+struct Subject<'a> {
+    state: &'a State,
+    claim: &'a Object,
+    volume: Option<&'a Object>,
+}
+
+/// The group of writes for a step. The key of the group is the copy, if the step has one.
+///
+/// # Errors
+/// Why the step cannot be taken, and what would help.
+pub fn decide(
+    state: &State,
+    claim: &Key,
+    step: &Step,
+    stamper: &mut Stamper,
+) -> Result<Write, String> {
+    let claim = state
+        .get(claim)
+        .ok_or_else(|| format!("there is no claim {}", claim.name))?;
+    let volume = bound_volume(state, &claim.to_value());
+    if volume.is_some_and(|volume| place(&volume.to_value()).is_none()) {
+        return Err("the claim's volume is not a directory that Skiff has made".into());
+    }
+    let subject = Subject {
+        state,
+        claim,
+        volume,
+    };
+    let writes = match step {
+        Step::Reserve { node, purpose } => subject.reserve(node.as_deref(), *purpose, stamper)?,
+        Step::Record { place, taken } => subject.record(place, taken, stamper)?,
+        Step::Switch(copy) => subject.switch(copy, stamper)?,
+        Step::Discard(copy) => subject.discard(copy, stamper)?,
+    };
+    Ok(writes
+        .into_iter()
+        .reduce(Write::and)
+        .unwrap_or_else(|| Write::unchanged(claim)))
+}
+
+/// Deletes a copy, and with it its directory.
+pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Write> {
+    deletion::delete(state, copy, Haste::Graceful, None, stamper)
+}
+
+impl Subject<'_> {
+    fn name(&self) -> String {
+        format!("{}/{}", self.claim.key().namespace, self.claim.key().name)
+    }
+
+    fn copy(&self, name: &str) -> Result<&Object, String> {
+        let found = self.state.get(&Key::cluster(Kind::PersistentVolume, name));
+        let is_its = |copy: &&Object| {
+            copy.meta().deletion.is_none() && annotation(&copy.to_value(), COPY_OF) == self.name()
+        };
+        found
+            .filter(is_its)
+            .ok_or_else(|| format!("the claim has no copy {name}"))
+    }
+
+    /// Pods on lost nodes do not hold up a restore: their directory is kept.
+    fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
+        let mut users = active_users(self.state, self.claim.key());
+        match users.find(|(_, node)| purpose == Purpose::Move || is_ready(self.state, node)) {
+            Some((pod, _)) => Err(format!(
+                "pod {} uses the claim; stop it first, for example with `skiff scale --replicas 0`",
+                pod.key().name
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn reserve(
+        &self,
+        node: Option<&str>,
+        purpose: Purpose,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
+        if purpose != Purpose::Backup {
+            self.check_unused(purpose)?;
+        }
+        let volume = self.volume.map(Object::to_value).unwrap_or_default();
+        let own = volume::node(&volume).filter(|node| is_ready(self.state, node));
+        let node = node
+            .or(own)
+            .or_else(|| any_node(self.state))
+            .ok_or("no node is ready")?;
+        if !is_ready(self.state, node) {
+            return Err(format!("there is no ready node {node}"));
+        }
+        if purpose != Purpose::Restore && own == Some(node) {
+            return Err(format!(
+                "the claim's data is on node {node}; name another node"
+            ));
+        }
+        let name = format!("pvc-{}", stamper.uid());
+        let mut claim = Draft::of(self.claim);
+        let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
+        copy.value["spec"]["local"] = local_source(&name);
+        // No class has this name, so the scheduler offers the copy to no claim.
+        copy.value["spec"]["storageClassName"] = "copy.skiff.io".into();
+        copy.annotate(COPY_OF, Some(&self.name()));
+        copy.annotate(PURPOSE, Some(&format!("{purpose:?}")));
+        if purpose == Purpose::Move {
+            claim.annotate(MOVING, Some(&name));
+        }
+        Ok(writes([copy, claim]))
+    }
+
+    /// A backup on a node replaces the earlier one of the same claim on that node.
+    fn record(
+        &self,
+        place: &str,
+        taken: &str,
+        stamper: &mut Stamper,
+    ) -> Result<Vec<Write>, String> {
+        let mut volume = Draft::of(self.volume.ok_or("the claim is not bound")?);
+        volume.annotate(LAST_BACKUP, Some(place));
+        volume.annotate(LAST_BACKUP_AT, Some(taken));
+        mark_existing(&mut volume);
+        let Some(name) = place.strip_prefix("pv/") else {
+            return Ok(writes([volume]));
+        };
+        let mut copy = Draft::of(self.copy(name)?);
+        copy.annotate(TAKEN, Some(taken));
+        let is_replaced = |old: &Value| {
+            [COPY_OF, PURPOSE]
+                .iter()
+                .all(|key| annotation(old, key) == annotation(&copy.value, key))
+                && volume::node(old) == volume::node(&copy.value)
+                && !annotation(old, TAKEN).is_empty()
+        };
+        // Older copies are of an earlier claim with this name.
+        let others = self.state.list(Kind::PersistentVolume, None).filter(|old| {
+            &*old.key().name != name && old.meta().created >= self.claim.meta().created
+        });
+        let replaced = others.filter(|old| is_replaced(&old.to_value()));
+        let deletions = replaced
+            .filter_map(|old| delete(self.state, old, stamper))
+            .collect();
+        Ok([writes([copy, volume]), deletions].concat())
+    }
+
+    fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
+        let (mut copy, mut claim) = (Draft::of(self.copy(name)?), Draft::of(self.claim));
+        if !annotation(&copy.value, TAKEN).is_empty() {
+            return Err(format!("copy {name} is finished already"));
+        }
+        let is_move = annotation(&copy.value, PURPOSE) == "Move";
+        self.check_unused(if is_move {
+            Purpose::Move
+        } else {
+            Purpose::Restore
+        })?;
+        if is_move && annotation(&claim.value, MOVING) != name {
+            return Err("the claim was used while it was copied; it stays where it was".into());
+        }
+        claim.annotate(MOVING, None);
+        claim.annotate(SELECTED_NODE, volume::node(&copy.value));
+        let mut volume = self.volume.map(Draft::of);
+        if let Some(volume) = &mut volume {
+            for field in ["local", "nodeAffinity"] {
+                std::mem::swap(
+                    &mut volume.value["spec"][field],
+                    &mut copy.value["spec"][field],
+                );
+            }
+            mark_existing(volume);
+            copy.annotate(TAKEN, Some(&stamper.at().rfc3339()));
+        } else {
+            self.adopt(&mut claim.value, &mut copy);
+        }
+        let mut writes = writes([copy, claim].into_iter().chain(volume));
+        let lost = active_users(self.state, self.claim.key());
+        writes.extend(lost.filter_map(|(pod, _)| deletion::delete_pod(self.state, pod, stamper)));
+        Ok(writes)
+    }
+
+    /// Makes a copy the volume of a claim that has none.
+    fn adopt(&self, claim: &mut Value, copy: &mut Draft) {
+        copy.annotate(COPY_OF, None);
+        copy.annotate(PURPOSE, None);
+        mark_existing(copy);
+        let class = class_of(self.state, claim).unwrap_or_default();
+        let spec = &mut copy.value["spec"];
+        spec["persistentVolumeReclaimPolicy"] =
+            class["reclaimPolicy"].as_str().unwrap_or("Retain").into();
+        spec["storageClassName"] = claim["spec"]["storageClassName"]
+            .as_str()
+            .unwrap_or_default()
+            .into();
+        bind(claim, &mut copy.value);
+    }
+
+    fn discard(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
+        let copy = self.copy(name)?;
+        let value = copy.to_value();
+        let mut users = active_users(self.state, self.claim.key());
+        match users.find(|(_, node)| volume::node(&value) == Some(node)) {
+            Some((pod, node)) => Err(format!(
+                "pod {} came to node {node} at the moment of the move; the data there is kept as pv/{name}",
+                pod.key().name
+            )),
+            None => Ok(delete(self.state, copy, stamper).into_iter().collect()),
+        }
+    }
+}
+
+/// From now on a node that lacks the volume's directory says so, and makes no empty one.
+fn mark_existing(volume: &mut Draft) {
+    if volume::used(&volume.value).is_none() {
+        volume.annotate(USED, Some("0"));
+    }
+}
+
+fn writes(drafts: impl IntoIterator<Item = Draft>) -> Vec<Write> {
+    drafts.into_iter().filter_map(Draft::write).collect()
+}

@@ -1,0 +1,38 @@
+//! Volumes of the Engine's drivers. The Engine makes one with the first container that mounts it.
+
+use bollard::Docker;
+use bollard::errors::Error;
+use bollard::models::{MountVolumeOptions, MountVolumeOptionsDriverConfig};
+use bollard::query_parameters::RemoveVolumeOptions;
+
+use super::END_TIMEOUT;
+use super::error::{Subject, within};
+use crate::runtime::{Driver, RuntimeError, Step};
+
+pub(super) fn options(driver: &Driver) -> MountVolumeOptions {
+    MountVolumeOptions {
+        // As in Kubernetes, a new volume does not get the image's files.
+        no_copy: Some(true),
+        driver_config: Some(MountVolumeOptionsDriverConfig {
+            name: Some(driver.name.clone()),
+            options: Some(driver.options.iter().cloned().collect()),
+        }),
+        ..MountVolumeOptions::default()
+    }
+}
+
+/// The Engine refuses while a container has the volume.
+pub(super) async fn remove(docker: &Docker, name: &str) -> Result<(), RuntimeError> {
+    let remove = async {
+        match docker
+            .remove_volume(name, None::<RemoveVolumeOptions>)
+            .await
+        {
+            Err(Error::DockerResponseServerError {
+                status_code: 404, ..
+            }) => Ok(()),
+            other => other,
+        }
+    };
+    within(Step::RemoveVolume, Subject::Engine, END_TIMEOUT, remove).await
+}

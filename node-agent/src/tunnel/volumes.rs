@@ -1,0 +1,125 @@
+//! What servers ask about volumes: the archive, a new volume from an archive, the size, the removal.
+
+use std::io::{self, BufWriter, Write};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt as _, StreamBody};
+use hyper::body::{Frame, Incoming};
+use serde_json::json;
+use skiff_api::volume::is_directory_name;
+use skiff_api::{Millis, Reason, Status};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+
+use super::Tunnel;
+use super::answer::{Answer, whole};
+use crate::chain::Chain;
+use crate::identity::wall_clock;
+use crate::runtime::{RuntimeError, Step};
+use crate::work::Pieces;
+
+/// The bytes of a piece of an archive.
+const PIECE: usize = 64 << 10;
+/// Pieces that wait to be sent.
+const PIECES: usize = 4;
+
+impl Tunnel {
+    pub(super) async fn volume(
+        &self,
+        path: &[&str],
+        request: Request<Incoming>,
+    ) -> Result<Answer, Status> {
+        let answer = match (request.method().as_str(), path) {
+            ("GET", ["volumes", name]) if is_directory_name(name) => self.export((*name).into()),
+            ("POST", ["volumes", name, verb]) if is_directory_name(name) => {
+                self.act((*name).into(), verb, request.into_body()).await
+            }
+            ("POST", ["docker-volumes", name, "remove"]) => {
+                let removed = self.runtime.remove_volume(name).await;
+                removed
+                    .map(|()| Answer::default())
+                    .map_err(io::Error::other)
+            }
+            _ => Err(io::ErrorKind::Unsupported.into()),
+        };
+        answer.map_err(|error| Status::failure(Reason::InternalError, Chain(&error).to_string()))
+    }
+
+    async fn act(&self, name: String, verb: &str, body: Incoming) -> io::Result<Answer> {
+        let volumes = self.volumes.clone();
+        let said = match verb {
+            "measure" => {
+                json!({"bytes": crate::storage::folder(volumes.managed().existing(&name)?).await?})
+            }
+            "import" => {
+                let archive =
+                    Pieces::new(body.into_data_stream().map_err(io::Error::other).boxed());
+                let taken =
+                    spawn_blocking(move || volumes.managed().import(&name, archive)).await??;
+                json!({"taken": taken.map(Millis::rfc3339)})
+            }
+            "remove" => {
+                let space = self.runtime.mount_space().await.map_err(io::Error::other)?;
+                let remove = move || {
+                    if volumes.is_attached(&name) {
+                        return Err(io::Error::other("a pod of the node still has the volume"));
+                    }
+                    tracing::info!(volume = name, "removing a volume");
+                    volumes.managed().remove(&name, &space)
+                };
+                spawn_blocking(remove).await??;
+                json!({})
+            }
+            _ => return Err(io::ErrorKind::Unsupported.into()),
+        };
+        Ok(whole(
+            StatusCode::OK,
+            "application/json",
+            said.to_string().into(),
+        ))
+    }
+
+    /// The answer ends well only if the whole volume was read.
+    fn export(&self, name: String) -> io::Result<Answer> {
+        let managed = self.volumes.managed().clone();
+        managed.existing(&name)?;
+        let (sender, mut pieces) = mpsc::channel(PIECES);
+        let packing = spawn_blocking(move || {
+            let packed = managed.export(
+                &name,
+                wall_clock(),
+                BufWriter::with_capacity(PIECE, Pipe(sender)),
+            );
+            packed
+                .inspect_err(|error| tracing::warn!(volume = name, %error, "cannot send a volume"))
+        });
+        let end = stream::once(async { packing.await?.map(|()| Bytes::new()) });
+        let pieces = stream::poll_fn(move |context| pieces.poll_recv(context))
+            .map(Ok)
+            .chain(end);
+        let frames = pieces
+            .map_ok(Frame::data)
+            .map_err(|error| RuntimeError::Refused {
+                step: Step::Disk,
+                message: error.to_string(),
+            });
+        Ok(Answer::new(StreamBody::new(frames).boxed_unsync()))
+    }
+}
+
+/// The way from the thread that packs to the connection.
+struct Pipe(mpsc::Sender<Bytes>);
+
+impl Write for Pipe {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(Bytes::copy_from_slice(piece));
+        sent.map(|()| piece.len())
+            .map_err(|_| io::ErrorKind::BrokenPipe.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

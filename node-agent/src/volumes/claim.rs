@@ -1,0 +1,244 @@
+//! Attaches the data of claims and NFS servers to a pod. What a claim led to is written to
+//! `pods/UID/claims/VOLUME`, so that containers start again while no server answers.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use skiff_api::json::{at, entries, flag, text, texts};
+use skiff_api::k8s_openapi::api::core::v1::{HostPathVolumeSource, Volume};
+
+use super::nfs::Export;
+use super::{VolumeError, Volumes, host_path, memory_dir, tree};
+use crate::pod::DesiredPod;
+use crate::runtime::{Driver, MountSpace};
+
+/// The folder of a pod with its records.
+const RECORDS: &str = "claims";
+
+/// The data behind one of a pod's volumes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Claimed {
+    source: Source,
+    pub(super) read_only: bool,
+    /// Whether a managed directory may be made. Never so for a record: its directory has existed.
+    #[serde(skip)]
+    is_new: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Source {
+    /// By the directory's name.
+    Managed(String),
+    Local(PathBuf),
+    /// Path and type.
+    Host(String, String),
+    Nfs(Export),
+    /// By the name that the engine knows.
+    Docker(String, Driver),
+}
+
+/// The name of the claim behind a volume.
+pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
+    let named = volume
+        .persistent_volume_claim
+        .as_ref()
+        .map(|source| source.claim_name.clone());
+    named.or_else(|| {
+        volume
+            .ephemeral
+            .as_ref()
+            .map(|_| format!("{}-{}", pod.pod.name, volume.name))
+    })
+}
+
+impl Claimed {
+    /// Reads the PersistentVolume behind a pod's volume; none if its source is unknown here.
+    pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
+        let spec = at(persistent, "/spec");
+        let field = |pointer| text(spec, pointer).to_owned();
+        let source = if let Some(name) = skiff_api::volume::directory(persistent) {
+            Source::Managed(name.into())
+        } else if spec.get("local").is_some() {
+            Source::Local(field("/local/path").into())
+        } else if spec.get("hostPath").is_some() {
+            Source::Host(field("/hostPath/path"), field("/hostPath/type"))
+        } else if spec.get("nfs").is_some() {
+            let options = texts(spec, "/mountOptions").map(str::to_owned).collect();
+            Source::Nfs(Export {
+                server: field("/nfs/server"),
+                path: field("/nfs/path"),
+                options,
+            })
+        } else if text(spec, "/csi/driver") == skiff_api::volume::DOCKER {
+            let name = at(spec, "/csi/volumeAttributes/driver")
+                .as_str()
+                .unwrap_or("local")
+                .into();
+            let options =
+                entries(spec, "/csi/volumeAttributes").filter(|(key, _)| *key != "driver");
+            let options = options
+                .filter_map(|(key, value)| Some((key.into(), value.as_str()?.into())))
+                .collect();
+            Source::Docker(field("/csi/volumeHandle"), Driver { name, options })
+        } else {
+            return None;
+        };
+        let asked = volume
+            .persistent_volume_claim
+            .as_ref()
+            .and_then(|source| source.read_only);
+        let read_only =
+            asked == Some(true) || flag(spec, "/nfs/readOnly") || flag(spec, "/csi/readOnly");
+        let is_new = skiff_api::volume::used(persistent).is_none();
+        Some(Self {
+            source,
+            read_only,
+            is_new,
+        })
+    }
+}
+
+impl Volumes {
+    fn record(&self, pod: &DesiredPod, volume: &Volume) -> PathBuf {
+        self.root
+            .join(&*pod.pod.uid)
+            .join(RECORDS)
+            .join(&volume.name)
+    }
+
+    /// The data behind a volume; none for the volumes that the agent fills itself. Fails for a claim that
+    /// is not attached.
+    pub(crate) fn claimed(
+        &self,
+        pod: &DesiredPod,
+        volume: &Volume,
+    ) -> Result<Option<Claimed>, VolumeError> {
+        if let Some(nfs) = volume.nfs.clone() {
+            let source = Source::Nfs(Export {
+                server: nfs.server,
+                path: nfs.path,
+                options: Vec::new(),
+            });
+            return Ok(Some(Claimed {
+                source,
+                read_only: nfs.read_only == Some(true),
+                is_new: false,
+            }));
+        }
+        let record = self.record(pod, volume);
+        let claimed = claim_name(pod, volume).map(|_| read(&record));
+        claimed.transpose().map_err(failed(volume, "read", &record))
+    }
+
+    /// The path of the data, or its name and its driver.
+    pub(super) fn locate(
+        &self,
+        pod: &DesiredPod,
+        volume: &Volume,
+        claimed: Claimed,
+    ) -> (PathBuf, Option<Driver>) {
+        match claimed.source {
+            Source::Managed(name) => (self.managed.dir(&name), None),
+            Source::Local(path) => (path, None),
+            Source::Host(path, _) => (path.into(), None),
+            // Not below the data directory: removing that must not reach into the server.
+            Source::Nfs(_) => (memory_dir(&pod.pod.uid).join(&volume.name), None),
+            Source::Docker(name, driver) => (name.into(), Some(driver)),
+        }
+    }
+
+    /// Makes the data ready to be mounted.
+    pub(crate) fn attach(
+        &self,
+        pod: &DesiredPod,
+        volume: &Volume,
+        claimed: &Claimed,
+        space: &MountSpace,
+    ) -> Result<(), VolumeError> {
+        let (dir, _) = self.locate(pod, volume, claimed.clone());
+        let ready = match &claimed.source {
+            Source::Managed(name) if claimed.is_new => self.managed.create(name),
+            Source::Managed(name) => self.managed.existing(name).map(drop),
+            Source::Local(path) => fs::read_dir(path).map(drop),
+            Source::Host(path, kind) => {
+                host_path::check(
+                    &volume.name,
+                    &HostPathVolumeSource {
+                        path: path.clone(),
+                        type_: Some(kind.clone()),
+                    },
+                )?;
+                Ok(())
+            }
+            Source::Nfs(export) => export.mount(&dir, space),
+            Source::Docker(..) => Ok(()),
+        };
+        ready.map_err(failed(volume, "attach", &dir))?;
+        let record = self.record(pod, volume);
+        if read(&record).is_ok() {
+            return Ok(());
+        }
+        if matches!(claimed.source, Source::Managed(_) | Source::Local(_)) && !claimed.read_only {
+            apply_fs_group(pod, &dir).map_err(failed(volume, "apply fsGroup to", &dir))?;
+        }
+        write(&record, claimed).map_err(failed(volume, "write", &record))
+    }
+
+    /// The node's managed directories.
+    pub(crate) fn managed(&self) -> &super::Managed {
+        &self.managed
+    }
+
+    /// Whether a pod of this node has a managed directory. A pod that was deleted by force may still run.
+    pub(crate) fn is_attached(&self, directory: &str) -> bool {
+        let folders = self
+            .stored()
+            .into_iter()
+            .map(|uid| self.root.join(uid).join(RECORDS));
+        let records = folders.flat_map(fs::read_dir).flatten().flatten();
+        let mut claims = records.flat_map(|record| read(&record.path()));
+        claims.any(|claimed| matches!(claimed.source, Source::Managed(name) if name == directory))
+    }
+}
+
+fn apply_fs_group(pod: &DesiredPod, dir: &Path) -> io::Result<()> {
+    let spec = pod.spec();
+    let Some(context) = &spec.security_context else {
+        return Ok(());
+    };
+    let Some(group) = context.fs_group.and_then(|group| u32::try_from(group).ok()) else {
+        return Ok(());
+    };
+    if context.fs_group_change_policy.as_deref() == Some("OnRootMismatch")
+        && tree::is_shared(dir, group)?
+    {
+        return Ok(());
+    }
+    tree::share(dir, group)
+}
+
+fn read(record: &Path) -> io::Result<Claimed> {
+    Ok(serde_json::from_slice(&fs::read(record)?)?)
+}
+
+/// A torn record cannot be read, and is written again.
+fn write(record: &Path, claimed: &Claimed) -> io::Result<()> {
+    fs::create_dir_all(record.parent().unwrap_or(record))?;
+    File::create(record)?.write_all(&serde_json::to_vec(claimed)?)
+}
+
+pub(super) fn failed(
+    volume: &Volume,
+    step: &'static str,
+    path: &Path,
+) -> impl FnOnce(io::Error) -> VolumeError {
+    move |source| VolumeError::Disk {
+        volume: volume.name.clone(),
+        step,
+        path: path.to_owned(),
+        source,
+    }
+}

@@ -1,0 +1,104 @@
+//! Follows a pod's claims to their volumes and attaches them, before its sandbox starts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{self, flag, items, text};
+use skiff_api::k8s_openapi::api::core::v1::Volume;
+use skiff_api::{Key, Kind, Labels, volume};
+use tokio::time::{Instant, sleep};
+
+use super::{Stopped, Tools, on_disk};
+use crate::chain::Chain;
+use crate::memory::FailureKind;
+use crate::pod::DesiredPod;
+use crate::volumes::{Claimed, claim_name};
+
+/// How long a pod waits for a claim before it says so: a new claim is bound a moment after its pod.
+const BINDING_WAIT: Duration = Duration::from_secs(3);
+/// Between two looks in that time.
+const LOOK: Duration = Duration::from_millis(200);
+
+impl Tools {
+    pub(super) async fn attach_claims(&self, pod: &Arc<DesiredPod>) -> Result<(), Stopped> {
+        for volume in pod.spec().volumes.iter().flatten() {
+            if volume.nfs.is_none() && claim_name(pod, volume).is_none() {
+                continue;
+            }
+            let owned = || (self.volumes.clone(), Arc::clone(pod), volume.clone());
+            let (volumes, of, one) = owned();
+            let claimed = match on_disk(move || volumes.claimed(&of, &one)).await {
+                Ok(Some(known)) => known,
+                Ok(None) | Err(_) => self.await_claim(pod, volume).await?,
+            };
+            let space = self.runtime.mount_space().await.map_err(Stopped::Runtime)?;
+            let (volumes, of, one) = owned();
+            on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await?;
+        }
+        Ok(())
+    }
+
+    async fn await_claim(&self, pod: &DesiredPod, volume: &Volume) -> Result<Claimed, Stopped> {
+        let until = Instant::now() + BINDING_WAIT;
+        loop {
+            match self.follow_claim(pod, volume).await {
+                Ok(claimed) => return Ok(claimed),
+                Err(_) if Instant::now() < until => sleep(LOOK).await,
+                Err(why) => {
+                    return Err(Stopped::Failed(
+                        FailureKind::Volume,
+                        format!("volume {:?}: {why}", volume.name),
+                    ));
+                }
+            }
+        }
+    }
+
+    async fn follow_claim(&self, pod: &DesiredPod, wire: &Volume) -> Result<Claimed, String> {
+        let name = claim_name(pod, wire).unwrap_or_default();
+        let claim = self
+            .object(Key::new(
+                Kind::PersistentVolumeClaim,
+                &pod.pod.namespace,
+                &name,
+            ))
+            .await?;
+        let is_pod =
+            |owner: &Value| flag(owner, "/controller") && text(owner, "/uid") == &*pod.pod.uid;
+        if wire.ephemeral.is_some()
+            && !items(&claim, "/metadata/ownerReferences")
+                .iter()
+                .any(is_pod)
+        {
+            return Err(format!("claim {name:?} was not made for this pod"));
+        }
+        let unbound = || format!("claim {name:?} is not bound; its events say why");
+        let key = volume::volume_ref(&claim).filter(|_| text(&claim, "/status/phase") == "Bound");
+        let found = self.object(key.ok_or_else(unbound)?).await?;
+        if !volume::are_bound(&claim, &found) {
+            return Err(unbound());
+        }
+        let node = self
+            .object(Key::cluster(Kind::Node, &self.place.node))
+            .await?;
+        let labels = Labels::from_json(node.pointer("/metadata/labels"));
+        if !volume::is_reachable(&found, &self.place.node, &labels) {
+            return Err(format!(
+                "the data of claim {name:?} is on {}",
+                volume::node(&found).unwrap_or("other nodes")
+            ));
+        }
+        Claimed::read(wire, &found)
+            .ok_or_else(|| format!("this node cannot mount volume {}", json::name(&found)))
+    }
+
+    async fn object(&self, key: Key) -> Result<Value, String> {
+        let found = self
+            .servers
+            .read(&key)
+            .await
+            .map_err(|error| Chain(&error).to_string())?;
+        found.ok_or_else(|| format!("{} {:?} not found", key.kind.info().name, key.name))
+    }
+}
