@@ -16,6 +16,7 @@ mod servers;
 mod session;
 mod sim;
 mod token;
+mod volume;
 mod write;
 
 use std::path::PathBuf;
@@ -43,6 +44,7 @@ pub(crate) use session::{
 };
 pub(crate) use sim::SimArgs;
 pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
+pub(crate) use volume::VolumeCommand;
 pub(crate) use write::{
     ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,
     EditArgs, ExposeArgs, PatchArgs, PatchType, Rollout, ScaleArgs, SetCommand, StatusArgs,
@@ -121,6 +123,9 @@ pub(crate) enum Command {
     /// Bring images to the nodes
     #[command(subcommand)]
     Image(ImageCommand),
+    /// List, back up, restore and move the data of claims
+    #[command(subcommand)]
+    Volume(VolumeCommand),
     /// Look after one machine: remove it from the cluster, or what agents have left on it
     #[command(subcommand)]
     Node(NodeCommand),

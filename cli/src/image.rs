@@ -87,7 +87,8 @@ async fn open(args: &LoadArgs) -> Result<Archive, CliError> {
     })
 }
 
-fn pieces(file: File) -> Archive {
+/// A file as the body of a request.
+pub(crate) fn pieces(file: File) -> Archive {
     let pieces = stream::try_unfold(file, async |mut file| {
         let mut piece = BytesMut::with_capacity(PIECE);
         let read = file.read_buf(&mut piece).await?;

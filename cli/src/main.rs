@@ -45,6 +45,7 @@ mod table;
 mod token;
 mod user;
 mod version;
+mod volume;
 mod wait;
 
 use std::process::ExitCode;
@@ -95,6 +96,7 @@ async fn run(cli: Cli) -> Result<(), CliError> {
         Command::Compose(verb) => compose::run(connection, &verb).await,
         Command::Cluster(verb) => cluster::run(connection, verb).await,
         Command::Gateway(verb) => gateway::run(connection, verb).await,
+        Command::Volume(verb) => volume::run(connection, verb).await,
         Command::Image(verb) => image::run(connection, verb).await,
         Command::Node(verb) => node::run(connection, verb).await,
         Command::Token(verb) => token::run(connection, verb).await,

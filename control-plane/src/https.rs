@@ -1,4 +1,4 @@
-//! Requests to a certificate authority or an OIDC issuer: each on a connection of its own, as there are few.
+//! Requests to a certificate authority, an OIDC issuer or a bucket: each on a connection of its own, as there are few.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +7,16 @@ use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_util::task::AbortOnDropHandle;
 
 /// How long an authority may take for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
@@ -45,6 +46,10 @@ pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     Some(roots)
 }
 
+/// A connection with TLS or without.
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
+
 /// Speaks HTTPS.
 pub(crate) struct Https(TlsConnector);
 
@@ -56,6 +61,38 @@ impl Https {
             .with_root_certificates(roots)
             .with_no_client_auth();
         Ok(Self(TlsConnector::from(Arc::new(config))))
+    }
+
+    /// Sends a request with a whole address, without TLS if that begins with `http://`. The caller bounds the time.
+    pub(crate) async fn open(
+        &self,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, Failed> {
+        let uri = request.uri().clone();
+        let authority = uri.authority().ok_or("its address names no host")?;
+        *request.uri_mut() = uri
+            .path_and_query()
+            .map_or("/", |path| path.as_str())
+            .parse()?;
+        request.headers_mut().extend([
+            (HOST, authority.as_str().parse()?),
+            (USER_AGENT, AGENT.parse()?),
+        ]);
+        let host = authority.host().trim_matches(['[', ']']).to_owned();
+        let is_plain = uri.scheme_str() == Some("http");
+        let port = authority
+            .port_u16()
+            .unwrap_or(if is_plain { 80 } else { 443 });
+        let stream = TcpStream::connect((host.as_str(), port)).await?;
+        let stream: Box<dyn Socket> = if is_plain {
+            Box::new(stream)
+        } else {
+            Box::new(self.0.connect(ServerName::try_from(host)?, stream).await?)
+        };
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // It ends when the answer is read or dropped.
+        tokio::spawn(connection);
+        Ok(sender.send_request(request.map(Full::new)).await?)
     }
 
     /// Sends a request and takes the whole answer, whatever its status is.
@@ -70,7 +107,7 @@ impl Https {
             let host = uri.as_ref().and_then(Uri::host).unwrap_or(address);
             Unanswered(format!("{host} cannot be asked: {why}"))
         };
-        let exchange = exchange(&self.0, method, address, body);
+        let exchange = exchange(self, method, address, body);
         match timeout(ANSWER_MAX, exchange).await {
             Ok(answered) => answered.map_err(wrong),
             Err(_) => Err(wrong("no answer came in time".into())),
@@ -79,29 +116,22 @@ impl Https {
 }
 
 async fn exchange(
-    tls: &TlsConnector,
+    https: &Https,
     method: Method,
     address: &str,
     body: String,
 ) -> Result<Response<Bytes>, Failed> {
     let uri: Uri = address.parse()?;
-    let authority = uri.authority().ok_or("its address names no host")?;
+
     if uri.scheme_str() != Some("https") {
         return Err("its address does not begin with https://".into());
     }
-    let host = authority.host().trim_matches(['[', ']']).to_owned();
-    let stream = TcpStream::connect((host.as_str(), authority.port_u16().unwrap_or(443))).await?;
-    let stream = tls.connect(ServerName::try_from(host)?, stream).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let _ends_with_the_request = AbortOnDropHandle::new(tokio::spawn(connection));
     let request = Request::builder()
         .method(method)
-        .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
-        .header(HOST, authority.as_str())
-        .header(USER_AGENT, AGENT)
+        .uri(uri)
         .header(CONTENT_TYPE, "application/jose+json")
-        .body(Full::new(Bytes::from(body)))?;
-    let (head, body) = sender.send_request(request).await?.into_parts();
+        .body(Bytes::from(body))?;
+    let (head, body) = https.open(request).await?.into_parts();
     let body = Limited::new(body, BODY_MAX).collect().await?.to_bytes();
     Ok(Response::from_parts(head, body))
 }

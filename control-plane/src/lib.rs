@@ -16,6 +16,7 @@
 //! | [`members`], [`cluster`], [`joining`] | the servers of a cluster: coming, going, having a vote |
 //! | [`network`] | what nodes need to know of the network beside the objects |
 //! | `images` | which images workloads need, and images on their way to nodes |
+//! | `volumes` | the data of volumes: copied, measured, removed |
 //! | [`backup`], [`recovery`] | the way back after a disaster |
 //! | [`bootstrap`], `instance` | what a new cluster starts with, and what it is called on its nodes |
 
@@ -50,4 +51,5 @@ mod streams;
 pub(crate) mod succession;
 pub mod token;
 pub(crate) mod upkeep;
+mod volumes;
 mod webhooks;

@@ -131,7 +131,8 @@ fn start(
         Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
         Box::pin(acme::run(store.clone(), heard.gateways.clone())),
     ];
-    for part in parts {
+    let chores = crate::volumes::chores::run(store.clone(), heard.nodes.clone());
+    for part in parts.into_iter().chain([Box::pin(chores) as _]) {
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(part).await.unwrap_or(()) });
     }

@@ -27,7 +27,7 @@ mod requests;
 
 pub use attention::{Attention, PACE as ATTENTION_PACE};
 use link::{Incoming, Link};
-pub(crate) use requests::{Caller, Pipe};
+pub(crate) use requests::{Caller, Pipe, refusal};
 
 /// The TLS protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";

@@ -4,6 +4,7 @@
 pub mod acme;
 pub mod api;
 pub mod backend;
+pub mod bucket;
 pub mod clients;
 pub mod cluster;
 pub mod disk;

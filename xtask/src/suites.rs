@@ -164,6 +164,10 @@ pub(crate) const SUITES: &[Suite] = &[
         needs: &[Need::Skiff, Need::Docker, Need::Busybox],
     },
     Suite {
+        name: "volumes",
+        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
+    },
+    Suite {
         name: "images",
         needs: &[Need::Skiff, Need::Docker, Need::Busybox],
     },

@@ -84,6 +84,8 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("GET", "/skiff/v1/history", Users),
     ("GET", "/skiff/v1/servers/history", Servers),
     ("POST", "/skiff/v1/images", Admins),
+    ("POST", "/skiff/v1/volumes/step", Admins),
+    ("POST", "/skiff/v1/volumes/data", Admins),
     ("GET", "/skiff/v1/images/needed", Nodes),
     ("GET", "/skiff/v1/network/gateway", Servers),
     ("GET", "/skiff/v1/network/gateways", Admins),

@@ -115,7 +115,7 @@ impl Nodes {
             drop(to.write_all(first).await);
             let answer = answer.await?;
             if !answer.status().is_success() {
-                return Err(refusal(answer).await);
+                return Err(refusal(answer.map(Body::from_stream)).await);
             }
             Ok(tokio::io::join(StreamReader::new(answer.into_body()), to))
         };
@@ -167,9 +167,9 @@ fn unreachable(node: &str, why: impl Display) -> Status {
 }
 
 /// Only the words of a refusal reach the client, so that an agent cannot redirect it.
-async fn refusal(answer: Response<Incoming>) -> Status {
+pub(crate) async fn refusal(answer: Response<Body>) -> Status {
     let code = answer.status();
-    let body = axum::body::to_bytes(Body::from_stream(answer.into_body()), REFUSAL_MAX).await;
+    let body = axum::body::to_bytes(answer.into_body(), REFUSAL_MAX).await;
     let said = body
         .ok()
         .and_then(|body| serde_json::from_slice::<Status>(&body).ok());

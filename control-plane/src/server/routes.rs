@@ -21,6 +21,7 @@ use crate::listener::Served;
 use crate::loops::Heard;
 use crate::network::{self, applied::Applied};
 use crate::peers::Peers;
+use crate::volumes;
 
 /// The Kubernetes API, and what it lacks under `/skiff/v1`. Writes go to whoever leads.
 pub(super) fn all(
@@ -53,6 +54,7 @@ pub(super) fn all(
         .merge(backup)
         .merge(history::router(cluster.clone(), Arc::clone(&audit)))
         .merge(network)
+        .merge(volumes::steps(store.clone()))
         .merge(images::router(store.clone()));
     // The Kubernetes API asks by itself: what is allowed there depends on objects.
     let api = Arc::new(api);
@@ -62,14 +64,16 @@ pub(super) fn all(
         store: store.clone(),
         peers: peers.clone(),
     };
-    // An image is larger than any body that is taken in, and any server can pass it on.
-    let images = images::load::router(store.clone(), nodes.clone());
-    let is_image = |request: &Request| request.uri().path() == images::load::PATH;
+    // Images and volumes are larger than any body that is taken in, and any server can pass them on.
+    let archives = images::load::router(store.clone(), nodes.clone())
+        .merge(volumes::data(store.clone(), nodes.clone()));
+    let is_archive =
+        |request: &Request| [images::load::PATH, volumes::DATA].contains(&request.uri().path());
     let handler = Handler::new(move |request| http::serve(Arc::clone(&api), request))
         .or(is_ours, ours.into())
         .behind(forwarder)
         .behind(Intake::new(store.clone()))
-        .or(is_image, auth::guard(images, store).into())
+        .or(is_archive, auth::guard(archives, store).into())
         .behind(warden.clone())
         .behind(authn)
         .behind(audit);

@@ -198,8 +198,8 @@ fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Er
     if !is_managed {
         errors.forbidden(&every, "only directories that Skiff has made are backed up");
     }
-    if !duration::parse(every.text()).is_ok_and(|every| !every.is_zero()) {
-        errors.invalid(&every, "must be a duration such as 24h");
+    if let Err(why) = duration::parse(every.text()) {
+        errors.invalid(&every, &why);
     }
     if !["node/", "s3://"]
         .iter()

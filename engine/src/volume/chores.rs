@@ -41,7 +41,7 @@ pub enum Chore {
     /// Add up its size.
     Measure(Data),
     /// Back this claim up to `node/NAME` or `s3://BUCKET/KEY`.
-    Backup(Key, String),
+    Backup(Data, Key, String),
 }
 
 /// The chores of a volume. The caller paces those that repeat.
@@ -60,8 +60,13 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<Chore> {
     let last = Millis::parse(annotation(&volume, LAST_BACKUP_AT));
     let every = duration::parse(annotation(&volume, BACKUP_EVERY));
     let is_due = every.is_ok_and(|every| last.is_none_or(|last| last.after(every) <= now));
-    let backup =
-        is_due.then(|| Chore::Backup(claim.key().clone(), annotation(&volume, BACKUP_TO).into()));
+    let backup = is_due.then(|| {
+        Chore::Backup(
+            data.clone(),
+            claim.key().clone(),
+            annotation(&volume, BACKUP_TO).into(),
+        )
+    });
     backup.into_iter().chain([Chore::Measure(data)]).collect()
 }
 

@@ -29,7 +29,7 @@ impl Managed {
         self.root.join(name)
     }
 
-    /// Where an archive is unpacked. No volume has a dot in its name.
+    /// Where a volume is while it is unpacked or removed. No volume has a dot in its name.
     fn draft(&self, name: &str) -> PathBuf {
         self.dir(name).with_extension("draft")
     }
@@ -67,7 +67,9 @@ impl Managed {
 
     /// Writes a volume's archive.
     pub(crate) fn export(&self, name: &str, now: Millis, to: impl Write) -> io::Result<()> {
-        archive::pack(&self.existing(name)?, now, to)
+        archive::pack(&self.existing(name)?, now, to)?;
+        // A volume that is removed meanwhile has lost its name before its first file.
+        self.existing(name).map(drop)
     }
 
     /// Makes a volume of an archive. It gets its name when all of it is on the disk. Returns the time of the backup.
@@ -88,8 +90,12 @@ impl Managed {
 
     /// Removes a volume, and nothing that is mounted in it.
     pub(crate) fn remove(&self, name: &str, space: &MountSpace) -> io::Result<()> {
-        remove_all(&self.draft(name), space)?;
-        remove_all(&self.dir(name), space)
+        let draft = self.draft(name);
+        remove_all(&draft, space)?;
+        match fs::rename(self.dir(name), &draft) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            renamed => renamed.and_then(|()| remove_all(&draft, space)),
+        }
     }
 }
 

@@ -1,1 +1,92 @@
+use std::os::unix::fs::{MetadataExt as _, symlink};
 
+use tar::EntryType::{Directory, Link, Regular, Symlink};
+
+use super::*;
+
+/// A volume `a`, and a file `secret` outside of it.
+fn node() -> (tempfile::TempDir, Managed) {
+    let dir = tempfile::tempdir().unwrap();
+    let managed = Managed::new(dir.path());
+    managed.create("a").unwrap();
+    let (a, secret) = (managed.dir("a"), dir.path().join("secret"));
+    fs::write(&secret, "hidden").unwrap();
+    fs::set_permissions(&secret, Permissions::from_mode(0o600)).unwrap();
+    fs::create_dir(a.join("d")).unwrap();
+    fs::write(a.join("d/file"), "data").unwrap();
+    fs::hard_link(a.join("d/file"), a.join("long".repeat(50))).unwrap();
+    symlink(secret, a.join("link")).unwrap();
+    symlink("../..", a.join("up")).unwrap();
+    fs::set_permissions(a, Permissions::from_mode(0o2750)).unwrap();
+    (dir, managed)
+}
+
+#[test]
+fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
+    let ((_dir, managed), mut archive) = (node(), Vec::new());
+    managed.export("a", Millis(7000), &mut archive).unwrap();
+    assert!(!String::from_utf8_lossy(&archive).contains("hidden"));
+    for cut in (0..=archive.len() - 512).step_by(256) {
+        assert!(managed.import("b", &archive[..cut]).is_err(), "{cut}");
+        assert_eq!(fs::read_dir(&managed.root).unwrap().count(), 1);
+    }
+    assert!(managed.import("a", &*archive).is_err());
+    assert_eq!(managed.import("b", &*archive).unwrap(), Some(Millis(7000)));
+    for path in [".", "d", "d/file", "link", "up"] {
+        let [a, b] = ["a", "b"].map(|name| {
+            let path = managed.dir(name).join(path);
+            let meta = fs::symlink_metadata(&path).unwrap();
+            (
+                meta.mode(),
+                meta.nlink(),
+                fs::read_link(&path).ok(),
+                fs::read(&path).ok(),
+            )
+        });
+        assert_eq!(a, b, "{path}");
+    }
+}
+
+#[test]
+fn no_archive_reaches_out_of_its_volume() {
+    let cases: [&[_]; 7] = [
+        &[(Regular, "../../secret", "")],
+        &[(Regular, "/secret", "")],
+        &[(Symlink, "l", "../.."), (Regular, "l/secret", "")],
+        &[(Symlink, "l", "../../secret"), (Regular, "l", "")],
+        &[(Symlink, "l", "../.."), (Directory, "l/", "")],
+        &[(Link, "l", "../../secret")],
+        &[(Symlink, "l", "../.."), (Link, "h", "l/secret")],
+    ];
+    for entries in cases {
+        let ((dir, managed), mut archive) = (node(), tar::Builder::new(Vec::new()));
+        for (kind, path, target) in entries {
+            let mut header = tar::Header::new_gnu();
+            header.set_metadata(&dir.path().metadata().unwrap());
+            header.set_entry_type(*kind);
+            header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+            header.set_link_name_literal(target).unwrap();
+            header.set_cksum();
+            archive.append(&header, io::empty()).unwrap();
+        }
+        let error = managed
+            .import("b", &*archive.into_inner().unwrap())
+            .unwrap_err();
+        assert!(
+            error.to_string().contains("leads out"),
+            "{entries:?}: {error}"
+        );
+        assert_eq!(fs::read(dir.path().join("secret")).unwrap(), b"hidden");
+    }
+}
+
+#[test]
+fn sharing_and_removing_follow_no_link() {
+    let (dir, managed) = node();
+    let mode = |path: PathBuf| path.metadata().unwrap().mode() & 0o060;
+    crate::volumes::tree::share(&managed.dir("a"), rustix::process::getegid().as_raw()).unwrap();
+    assert_eq!(mode(managed.dir("a").join("d/file")), 0o060);
+    managed.remove("a", &MountSpace::own()).unwrap();
+    assert!(managed.existing("a").is_err());
+    assert_eq!(mode(dir.path().join("secret")), 0);
+}

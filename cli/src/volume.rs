@@ -1,0 +1,221 @@
+//! `skiff volume`: reserves a copy, has a server fill it, and only then switches the claim to it.
+//! A command that fails or is interrupted leaves the claim's data as it was.
+
+mod data;
+mod list;
+
+use http::Method;
+use serde_json::{Value, json};
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, LAST_BACKUP, Purpose, Step, TAKEN};
+use skiff_api::{Key, Kind};
+use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
+
+use crate::args::{Connection, VolumeCommand};
+use crate::connect::{self, Cluster};
+use crate::error::CliError;
+use crate::{age, print};
+
+/// Runs one of the verbs.
+pub(crate) async fn run(connection: &Connection, verb: VolumeCommand) -> Result<(), CliError> {
+    let cluster = &connect::connect(connection)?;
+    match verb {
+        VolumeCommand::Ls { all_namespaces } => {
+            list::run(cluster, cluster.scope(all_namespaces)).await
+        }
+        VolumeCommand::Backup {
+            claim, to, every, ..
+        } => {
+            let claim = Claim::read(cluster, &claim).await?;
+            match to {
+                Some(to) => claim.back_up(&to, every.as_deref()).await,
+                None => claim.schedule(None).await,
+            }
+        }
+        VolumeCommand::Restore { claim, from, node } => {
+            Claim::read(cluster, &claim)
+                .await?
+                .restore(from, node)
+                .await
+        }
+        VolumeCommand::Move { claim, node } => {
+            Claim::read(cluster, &claim).await?.move_to(&node).await
+        }
+    }
+}
+
+struct Claim<'a> {
+    client: &'a Client,
+    key: Key,
+    /// Null if the claim is not bound.
+    volume: Value,
+}
+
+fn volume_key(name: &str) -> Key {
+    Key::cluster(Kind::PersistentVolume, name)
+}
+
+impl<'a> Claim<'a> {
+    async fn read(cluster: &'a Cluster, name: &str) -> Result<Self, CliError> {
+        let (client, key) = (
+            &cluster.client,
+            Key::new(Kind::PersistentVolumeClaim, &cluster.namespace, name),
+        );
+        let claim: Value = client.get(&key).await?;
+        let named = match volume::volume_ref(&claim) {
+            Some(key) => client.get_opt(&key).await?,
+            None => None,
+        };
+        let volume = named
+            .filter(|named| volume::are_bound(&claim, named))
+            .unwrap_or_default();
+        Ok(Self {
+            client,
+            key,
+            volume,
+        })
+    }
+
+    fn volume_name(&self) -> Result<&str, CliError> {
+        let name = Some(json::name(&self.volume)).filter(|name| !name.is_empty());
+        name.ok_or_else(|| {
+            CliError::Failed(format!(
+                "claim {} is not bound, so it has no data",
+                self.key.name
+            ))
+        })
+    }
+
+    async fn back_up(&self, to: &str, every: Option<&str>) -> Result<(), CliError> {
+        if let Some(Err(why)) = every.map(skiff_api::duration::parse) {
+            return Err(CliError::Usage(format!("--every {why}")));
+        }
+        let (from, taken) = (format!("pv/{}", self.volume_name()?), age::now().rfc3339());
+        if let Some(node) = to.strip_prefix("node/") {
+            let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Backup).await?;
+            self.step(Step::Record {
+                place: format!("pv/{copy}"),
+                taken,
+            })
+            .await?;
+        } else if to.starts_with("s3://") {
+            data::copy(self.client, &from, to).await?;
+            self.step(Step::Record {
+                place: to.into(),
+                taken,
+            })
+            .await?;
+        } else if every.is_some() {
+            return Err(CliError::Usage(
+                "--every needs --to node/NAME or s3://BUCKET/KEY".into(),
+            ));
+        } else {
+            data::download(self.client, &from, to.as_ref()).await?;
+        }
+        print::line(&format!("{} is backed up to {to}", self.key.name))?;
+        print::note(
+            "Files are copied one by one. Of a running database, only a dump is sure to be usable.",
+        );
+        match every {
+            Some(every) => self.schedule(Some((to, every))).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn schedule(&self, plan: Option<(&str, &str)>) -> Result<(), CliError> {
+        let (to, every) = plan.unzip();
+        let patch = Patch::Merge(
+            json!({"metadata": {"annotations": {BACKUP_TO: to, BACKUP_EVERY: every}}}),
+        );
+        let key = volume_key(self.volume_name()?);
+        self.client
+            .patch::<Value>(&key, None, &patch, &WriteOptions::default())
+            .await?;
+        print::line(&every.map_or_else(
+            || "No more backups are scheduled".into(),
+            |every| format!("The cluster repeats that every {every}"),
+        ))
+    }
+
+    async fn restore(&self, from: Option<String>, node: Option<String>) -> Result<(), CliError> {
+        let name = &self.key.name;
+        let from = from
+            .as_deref()
+            .unwrap_or(annotation(&self.volume, LAST_BACKUP));
+        if from.is_empty() {
+            return Err(CliError::Failed(format!(
+                "no backup of {name} is known; name one with --from"
+            )));
+        }
+        let source: Value = match from.strip_prefix("pv/") {
+            Some(source) => self.client.get(&volume_key(source)).await?,
+            None => Value::Null,
+        };
+        let (copy, packed) = self.copy(from, node, Purpose::Restore).await?;
+        let filled: Value = self.client.get(&volume_key(&copy)).await?;
+        self.step(Step::Switch(copy.clone())).await?;
+        let age = match if source.is_null() {
+            &packed
+        } else {
+            annotation(&source, TAKEN)
+        } {
+            "" => "does not say how old it is".into(),
+            taken => format!("is {} old ({taken})", age::since(taken, age::now())),
+        };
+        let node = volume::node(&filled).unwrap_or_default();
+        print::line(&format!(
+            "{name} is restored on node {node} from {from}; the backup {age}"
+        ))?;
+        if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
+            print::warning(
+                "scheduled backups go to this same node and will fail; schedule them anew",
+            );
+        }
+        volume::node(&self.volume).map_or(Ok(()), |old| {
+            print::line(&format!(
+                "The former data on node {old} is kept until you run `skiff delete pv {copy}`"
+            ))
+        })
+    }
+
+    async fn move_to(&self, node: &str) -> Result<(), CliError> {
+        let node = node.strip_prefix("node/").unwrap_or(node);
+        let from = format!("pv/{}", self.volume_name()?);
+        let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Move).await?;
+        self.step(Step::Switch(copy.clone())).await?;
+        print::line(&format!("{} is on node {node}", self.key.name))?;
+        self.step(Step::Discard(copy)).await.map(drop)
+    }
+
+    /// Fills a new copy. Returns its name, and the time that the archive tells.
+    async fn copy(
+        &self,
+        from: &str,
+        node: Option<String>,
+        purpose: Purpose,
+    ) -> Result<(String, String), CliError> {
+        let copy = self.step(Step::Reserve { node, purpose }).await?;
+        let copied = data::copy(self.client, from, &format!("pv/{copy}")).await;
+        if copied.is_err()
+            && self
+                .client
+                .delete(&volume_key(&copy), &DeleteOptions::default())
+                .await
+                .is_err()
+        {
+            print::warning(&format!("the incomplete copy pv/{copy} stays for a day"));
+        }
+        Ok((copy, copied?))
+    }
+
+    async fn step(&self, step: Step) -> Result<String, CliError> {
+        let request = Request::new(Method::POST, "/skiff/v1/volumes/step")
+            .query("namespace", &*self.key.namespace)
+            .query("claim", &*self.key.name);
+        let answer: Value = self
+            .client
+            .json(request.json("application/json", &step)?)
+            .await?;
+        Ok(text(&answer, "/copy").into())
+    }
+}

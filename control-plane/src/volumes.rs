@@ -1,0 +1,152 @@
+//! The paths behind `skiff volume`.
+//!
+//! `POST /skiff/v1/volumes/step?namespace=N&claim=C` takes a [`Step`] on the leader, and answers `{"copy": NAME}`.
+//! `POST /skiff/v1/volumes/data?from=PLACE&to=PLACE` copies data through any server, and answers `{"taken": TIME}`.
+//! A place is `pv/NAME` or `s3://BUCKET/KEY`. Without `from` the request's body is the archive. Without `to` the
+//! answer is.
+
+pub(crate) mod chores;
+mod s3;
+mod sigv4;
+mod transfer;
+
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{RawQuery, State as Shared};
+use axum::response::Response;
+use axum::routing::post;
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use http::{HeaderValue, StatusCode};
+use serde_json::json;
+use skiff_api::{Key, Kind, Reason, volume::Step};
+use skiff_engine::{Outcome, Stamper, State, Write, volume::copies};
+use skiff_store::Store;
+use tokio::sync::Semaphore;
+
+use crate::http::query::Query;
+use crate::http::reply::{Refused, refuse, status, value, with_body};
+use crate::nodes::Nodes;
+use transfer::Transfer;
+
+/// The path that archives take.
+pub(crate) const DATA: &str = "/skiff/v1/volumes/data";
+/// Archives of clients that pass through at once. One on its way to a bucket holds a part in memory.
+const TRANSFERS_MAX: usize = 4;
+/// Attempts at a write whose objects keep changing.
+const ATTEMPTS: usize = 5;
+
+/// The route of steps.
+pub(crate) fn steps(store: Store) -> Router {
+    let answer = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
+        step(&store, query.as_deref(), &body)
+            .await
+            .unwrap_or_else(|refused| status(&refused))
+    };
+    Router::new()
+        .route("/skiff/v1/volumes/step", post(answer))
+        .with_state(store)
+}
+
+/// The route of data. It takes bodies of any length, so nothing may collect them before.
+pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
+    let shared = (
+        Transfer { store, nodes },
+        Arc::new(Semaphore::new(TRANSFERS_MAX)),
+    );
+    let answer = async |Shared((transfer, places)): Shared<(Transfer, Arc<Semaphore>)>,
+                        RawQuery(query): RawQuery,
+                        body: Body| {
+        copy(&transfer, places, query.as_deref(), body)
+            .await
+            .unwrap_or_else(|refused| status(&refused))
+    };
+    Router::new().route(DATA, post(answer)).with_state(shared)
+}
+
+async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Response, Refused> {
+    let query = Query::parse(query)?;
+    let field = |name| query.get(name).unwrap_or_default();
+    let claim = Key::new(
+        Kind::PersistentVolumeClaim,
+        field("namespace"),
+        field("claim"),
+    );
+    let step = serde_json::from_slice(body).map_err(bad)?;
+    let copy = take(store, &claim, &step).await.map_err(bad)?;
+    Ok(value(StatusCode::OK, &json!({"copy": copy.name})))
+}
+
+async fn copy(
+    transfer: &Transfer,
+    places: Arc<Semaphore>,
+    query: Option<&str>,
+    body: Body,
+) -> Result<Response, Refused> {
+    let query = Query::parse(query)?;
+    let place = places
+        .try_acquire_owned()
+        .map_err(|_| refuse(Reason::TooManyRequests, "too many volumes are being copied"))?;
+    let archive = match query.get("from") {
+        Some(from) => transfer.read(from).await.map_err(bad)?,
+        None => transfer::archive(body),
+    };
+    let Some(to) = query.get("to") else {
+        let archive = archive.inspect(move |_| {
+            let _held = &place;
+        });
+        return Ok(with_body(
+            StatusCode::OK,
+            HeaderValue::from_static("application/x-tar"),
+            Body::from_stream(archive),
+        ));
+    };
+    let taken = transfer.write(to, archive).await.map_err(bad)?;
+    Ok(value(
+        StatusCode::OK,
+        &json!({"taken": taken.map(skiff_api::Millis::rfc3339)}),
+    ))
+}
+
+/// A refusal that no client repeats by itself.
+fn bad(error: impl ToString) -> Refused {
+    refuse(Reason::BadRequest, error.to_string())
+}
+
+/// Takes a step. Returns the key of its copy.
+async fn take(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
+    for _ in 0..ATTEMPTS {
+        let write = copies::decide(&store.state(), claim, step, &mut stamper())
+            .map_err(io::Error::other)?;
+        let key = write.key().clone();
+        if propose(store, write).await? {
+            return Ok(key);
+        }
+    }
+    Err(io::Error::other("the claim keeps changing; try again"))
+}
+
+/// Writes what is made of the newest state, if anything is.
+async fn update(store: &Store, make: impl Fn(&State) -> Option<Write>) -> io::Result<()> {
+    for _ in 0..ATTEMPTS {
+        let Some(write) = make(&store.state()) else {
+            return Ok(());
+        };
+        if propose(store, write).await? {
+            return Ok(());
+        }
+    }
+    Err(io::Error::other("the volume keeps changing"))
+}
+
+async fn propose(store: &Store, write: Write) -> io::Result<bool> {
+    let outcomes = store.propose(vec![write]).await.map_err(io::Error::other)?;
+    Ok(matches!(*outcomes, [Outcome::Done(_)]))
+}
+
+fn stamper() -> Stamper {
+    Stamper::new(jiff::Timestamp::now().into(), rand::random())
+}

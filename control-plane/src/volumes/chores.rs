@@ -1,0 +1,195 @@
+//! The leader has nodes measure, back up and remove the data of volumes. `engine/src/volume/chores.rs` says what is due.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::mem::{Discriminant, discriminant};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use skiff_api::volume::{Purpose, Step};
+use skiff_api::{Key, Kind, Object, json};
+use skiff_engine::State;
+use skiff_engine::event::{self, Note, Severity};
+use skiff_engine::volume::chores::{self, Chore, Data};
+use skiff_engine::volume::copies;
+use skiff_store::Store;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::transfer::Transfer;
+use super::{stamper, take, update};
+use crate::nodes::Nodes;
+
+/// Between two looks at the volumes.
+const PACE: Duration = Duration::from_secs(2);
+/// Between two measurements of a volume.
+const MEASURE_EVERY: Duration = Duration::from_secs(60);
+/// After a failed measurement or removal.
+const RETRY: Duration = Duration::from_secs(10);
+/// After a failed backup.
+const BACKUP_RETRY: Duration = Duration::from_secs(300);
+/// How long measuring or removing may take: a volume may have millions of files.
+const WALK_MAX: Duration = Duration::from_secs(3600);
+/// Nodes that do chores of one kind at once.
+const NODES_MAX: usize = 8;
+
+/// A volume and its chore.
+type Job = (Key, Chore);
+/// A node does chores of one kind one after the other, so a slow node holds up only itself.
+type Lane = (String, Discriminant<Chore>);
+
+/// Runs until it is dropped.
+pub(crate) async fn run(store: Store, nodes: Nodes) {
+    let transfer = Transfer { store, nodes };
+    let mut resting: BTreeMap<Job, Instant> = BTreeMap::new();
+    let mut running: HashMap<Lane, AbortOnDropHandle<Vec<(Job, Instant)>>> = HashMap::new();
+    loop {
+        sleep(PACE).await;
+        for (lane, task) in std::mem::take(&mut running) {
+            if task.is_finished() {
+                resting.extend(task.await.unwrap_or_default());
+            } else {
+                running.insert(lane, task);
+            }
+        }
+        resting.retain(|_, until| Instant::now() < *until);
+        for (lane, jobs) in lanes(&transfer.store.state(), &resting) {
+            if running.keys().filter(|other| other.1 == lane.1).count() < NODES_MAX {
+                let start = || AbortOnDropHandle::new(tokio::spawn(work(transfer.clone(), jobs)));
+                running.entry(lane).or_insert_with(start);
+            }
+        }
+    }
+}
+
+fn lanes(state: &State, resting: &BTreeMap<Job, Instant>) -> HashMap<Lane, Vec<Job>> {
+    let mut lanes: HashMap<Lane, Vec<Job>> = HashMap::new();
+    for volume in state.list(Kind::PersistentVolume, None) {
+        let jobs = due(state, volume)
+            .into_iter()
+            .map(|chore| (volume.key().clone(), chore));
+        for job in jobs.filter(|job| !resting.contains_key(job)) {
+            let (Chore::Remove(data) | Chore::Measure(data) | Chore::Backup(data, ..)) = &job.1;
+            lanes
+                .entry((data.node.clone(), discriminant(&job.1)))
+                .or_default()
+                .push(job);
+        }
+    }
+    lanes
+}
+
+fn due(state: &State, volume: &Object) -> Vec<Chore> {
+    chores::due(state, volume, jiff::Timestamp::now().into())
+}
+
+/// The volume of a job that is still to be done.
+fn current<'a>(state: &'a State, (key, chore): &Job) -> Option<&'a Object> {
+    state
+        .get(key)
+        .filter(|volume| due(state, volume).contains(chore))
+}
+
+/// Does jobs, and says until when each one rests.
+async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
+    let mut rests = Vec::new();
+    for job in jobs {
+        if current(&transfer.store.state(), &job).is_none() {
+            continue;
+        }
+        let rest = match (carry_out(&transfer, &job).await, &job.1) {
+            (Ok(()), Chore::Measure(_)) => MEASURE_EVERY,
+            (Ok(()), Chore::Remove(_) | Chore::Backup(..)) => Duration::ZERO,
+            // The directory is made when its first pod starts.
+            (Err(_), Chore::Measure(_)) => RETRY,
+            (Err(error), Chore::Remove(_)) => {
+                warn(
+                    &transfer.store,
+                    &job.0,
+                    "VolumeFailedDelete",
+                    &error.to_string(),
+                )
+                .await;
+                RETRY
+            }
+            (Err(error), Chore::Backup(_, claim, _)) => {
+                warn(&transfer.store, claim, "BackupFailed", &error.to_string()).await;
+                BACKUP_RETRY
+            }
+        };
+        rests.push((job, Instant::now() + rest));
+    }
+    rests
+}
+
+async fn carry_out(transfer: &Transfer, job: &Job) -> io::Result<()> {
+    match &job.1 {
+        Chore::Remove(data) => {
+            walk(transfer, data, "remove").await?;
+            update(&transfer.store, |state| {
+                current(state, job).map(chores::removed)
+            })
+            .await
+        }
+        Chore::Measure(data) => {
+            let bytes = json::int(&walk(transfer, data, "measure").await?, "/bytes").max(0);
+            update(&transfer.store, |state| {
+                chores::measured(current(state, job)?, bytes)
+            })
+            .await
+        }
+        Chore::Backup(_, claim, to) => back_up(transfer, &job.0, claim, to).await,
+    }
+}
+
+async fn walk(transfer: &Transfer, data: &Data, verb: &str) -> io::Result<serde_json::Value> {
+    timeout(WALK_MAX, transfer.ask(data, verb, stream::empty().boxed())).await?
+}
+
+async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io::Result<()> {
+    let (store, taken) = (&transfer.store, stamper().at().rfc3339());
+    let archive = transfer.read(&format!("pv/{}", volume.name)).await?;
+    let copy = match to.strip_prefix("node/").map(str::to_owned) {
+        None => None,
+        node => Some(
+            take(
+                store,
+                claim,
+                &Step::Reserve {
+                    node,
+                    purpose: Purpose::Backup,
+                },
+            )
+            .await?,
+        ),
+    };
+    let place = copy
+        .as_ref()
+        .map_or_else(|| to.to_owned(), |copy| format!("pv/{}", copy.name));
+    if let Err(error) = transfer.write(&place, archive).await {
+        update(store, |state| {
+            copies::delete(state, state.get(copy.as_ref()?)?, &mut stamper())
+        })
+        .await?;
+        return Err(error);
+    }
+    take(store, claim, &Step::Record { place, taken })
+        .await
+        .map(drop)
+}
+
+async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {
+    let record = |state: &State| {
+        let note = Note {
+            about: state.get(about)?,
+            severity: Severity::Warning,
+            reason,
+            message,
+            source: "persistentvolume-controller",
+        };
+        Some(event::record(state, &note, &mut stamper()))
+    };
+    if let Err(error) = update(store, record).await {
+        tracing::warn!(%error, message, "an event about a volume was lost");
+    }
+}

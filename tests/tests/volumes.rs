@@ -1,0 +1,257 @@
+//! Data that outlives its pods, its agent and its node, on a real Engine.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::{Value, json};
+use skiff_tests::api::Call;
+use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
+use skiff_tests::given::{self, BUSYBOX, FOREVER};
+use skiff_tests::{bucket, wait};
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+const VOLUMES: &str = "/api/v1/persistentvolumes";
+/// The node of `skiff dev`.
+const HOME: &str = "node-1";
+/// Whether the claim `data` holds what its first pod wrote.
+const INTACT: &str = "cd /v/sub && busybox md5sum -c sum && [ $(busybox stat -c %u:%g big) = 7:8 ]";
+
+#[test]
+fn data_stays() {
+    let mut cluster = Cluster::dev(1);
+    let away = &format!("{}-away", cluster.prefix);
+    cluster.engine.busybox_image(BUSYBOX);
+    written(&cluster);
+    cluster.server.terminate(UP_MAX);
+    cluster.restart_server();
+    cluster.add_agent(away);
+    cluster.wait_for_nodes(2);
+    run(&cluster, &pod(HOME, "data", INTACT));
+    grown(&cluster);
+    other_sources(&cluster);
+    in_a_file(&cluster);
+    moved(&cluster, away);
+    in_a_bucket(&cluster);
+    node_lost(&mut cluster, away);
+    reclaimed(&cluster);
+}
+
+fn written(cluster: &Cluster) {
+    cluster.api().create(CLAIMS, &claim("data", None));
+    shows(cluster, "get pvc data -o yaml", "WaitForFirstConsumer");
+    let mut writer = pod(
+        HOME,
+        "data",
+        "cd /v && busybox dd if=/dev/urandom of=big bs=1M count=9 && busybox md5sum big >sum",
+    );
+    writer["spec"]["securityContext"] = json!({"runAsUser": 7, "fsGroup": 8});
+    writer["spec"]["containers"][0]["volumeMounts"][0]["subPath"] = "sub".into();
+    run(cluster, &writer);
+}
+
+fn grown(cluster: &Cluster) {
+    shows(cluster, "get pvc data -o yaml", "OverCapacity");
+    for (size, status) in [("1Gi", 200), ("1Mi", 422)] {
+        let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        assert_eq!(
+            cluster
+                .api()
+                .send(&Call::merge(&format!("{CLAIMS}/data"), &patch))
+                .status,
+            status
+        );
+    }
+    shows(cluster, "volume ls", "1Gi");
+}
+
+/// A path of the node, read-only; and an ephemeral claim on a volume of Docker.
+fn other_sources(cluster: &Cluster) {
+    let _file = cluster.file("given", "");
+    let given = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "given"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": cluster.folder()}}});
+    cluster.api().create(VOLUMES, &given);
+    cluster.api().create(CLAIMS, &claim("given", Some("")));
+    let mut reader = pod(HOME, "given", "[ -f /v/given ] && ! busybox touch /v/given");
+    reader["spec"]["volumes"][0]["persistentVolumeClaim"]["readOnly"] = true.into();
+    run(cluster, &reader);
+
+    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "docker"},
+        "provisioner": "docker.skiff.io", "volumeBindingMode": "WaitForFirstConsumer",
+        "parameters": {"driver": "local", "type": "tmpfs", "device": "tmpfs"}});
+    cluster
+        .api()
+        .create("/apis/storage.k8s.io/v1/storageclasses", &class);
+    let mut user = pod(HOME, "", "busybox grep 'tmpfs /v ' /proc/mounts");
+    let template = json!({"spec": claim("", Some("docker"))["spec"]});
+    user["spec"]["volumes"][0] =
+        json!({"name": "v", "ephemeral": {"volumeClaimTemplate": template}});
+    cluster.api().create(PODS, &user);
+    shows(cluster, "get pod p -o yaml", "phase: Succeeded");
+    let name = text(&volume_of(cluster, "p-v")["spec"]["csi"]["volumeHandle"]);
+    let exists = || cluster.engine.docker(&["volume", "inspect", &name]).code == 0;
+    assert!(exists());
+    cluster.skiff("delete pod p").ok();
+    gone("the Docker volume", exists);
+}
+
+fn in_a_file(cluster: &Cluster) {
+    let file = cluster.file("data.tar", "");
+    cluster
+        .skiff(&format!("volume backup data --to {file}"))
+        .ok();
+    let (cut, before) = (cluster.file("cut.tar", ""), volume_of(cluster, "data"));
+    fs::write(&cut, &fs::read(&file).expect("the backup")[..1024]).expect("write");
+    let refused = cluster
+        .skiff(&format!("volume restore data --from {cut}"))
+        .refused();
+    assert!(refused.contains("cut off"), "{refused}");
+    assert_eq!(volume_of(cluster, "data")["spec"], before["spec"]);
+
+    cluster.api().create(CLAIMS, &claim("twin", None));
+    let said = cluster
+        .skiff(&format!("volume restore twin --from {file} --node {HOME}"))
+        .ok();
+    assert!(said.contains("s old"), "{said}");
+    run(cluster, &pod(HOME, "twin", INTACT));
+    // Data that has vanished is not replaced by an empty directory.
+    fs::remove_dir_all(at_home(cluster, "twin")).expect("remove");
+    cluster.api().create(PODS, &pod(HOME, "twin", "true"));
+    shows(cluster, "get events", "directory is not on this node");
+    cluster.skiff("delete pod p").ok();
+}
+
+fn moved(cluster: &Cluster, away: &str) {
+    let old = at_home(cluster, "data");
+    cluster.skiff(&format!("volume move data {away}")).ok();
+    cluster.api().create(PODS, &pod(HOME, "data", "true"));
+    shows(cluster, "get events", &format!("is on {away}"));
+    let refused = cluster.skiff(&format!("volume move data {HOME}")).refused();
+    assert!(refused.contains("pod p uses the claim"), "{refused}");
+    cluster.skiff("delete pod p").ok();
+    gone("the old directory", || old.exists());
+}
+
+fn in_a_bucket(cluster: &Cluster) {
+    let (secrets, backup) = (
+        "/api/v1/namespaces/kube-system/secrets",
+        "volume backup data --to s3://b/dä+ta.tar",
+    );
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "skiff-s3"}, "stringData":
+        {"AWS_ENDPOINT_URL": bucket::serve(), "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "wrong"}});
+    cluster.api().create(secrets, &secret);
+    let refused = cluster.skiff(backup).refused();
+    assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
+    let right = json!({"stringData": {"AWS_SECRET_ACCESS_KEY": bucket::SECRET}});
+    assert_eq!(
+        cluster
+            .api()
+            .send(&Call::merge(&format!("{secrets}/skiff-s3"), &right))
+            .status,
+        200
+    );
+    cluster.skiff(backup).ok();
+    let said = cluster.skiff("volume restore data").ok();
+    assert!(
+        said.contains("from s3://b/") && said.contains("s old"),
+        "{said}"
+    );
+}
+
+fn node_lost(cluster: &mut Cluster, away: &str) {
+    cluster
+        .skiff(&format!("volume backup data --to node/{HOME} --every 1s"))
+        .ok();
+    run(cluster, &pod(away, "data", "echo >/v/late"));
+    wait::until("a scheduled backup has the late file", PODS_MAX, || {
+        let last =
+            text(&volume_of(cluster, "data")["metadata"]["annotations"]["skiff.io/last-backup"]);
+        let copy = cluster
+            .data()
+            .join("agents")
+            .join(HOME)
+            .join(last.replace("pv/", "volumes/"));
+        copy.join("late").exists().then_some(()).ok_or(last)
+    });
+    cluster.agent(away).kill();
+    shows(cluster, "get pvc data -o yaml", "NodeNotReady");
+    let said = cluster.skiff("volume restore data").ok();
+    assert!(
+        said.contains("on node node-1") && said.contains("s old"),
+        "{said}"
+    );
+    run(
+        cluster,
+        &pod(HOME, "data", &format!("[ -f /v/late ] && {INTACT}")),
+    );
+    shows(cluster, "get events", "BackupFailed");
+}
+
+fn reclaimed(cluster: &Cluster) {
+    let dir = at_home(cluster, "data");
+    cluster.api().create(PODS, &pod(HOME, "data", FOREVER));
+    let _pods = cluster.wait_for_pods("default", "app=p", 1);
+    assert!(
+        cluster
+            .api()
+            .send(&Call::delete(&format!("{CLAIMS}/data")))
+            .status
+            < 300
+    );
+    shows(cluster, "get pvc data -o yaml", "InUse");
+    assert!(dir.exists());
+    cluster.skiff("delete pod p").ok();
+    gone("the directory", || dir.exists());
+}
+
+fn claim(name: &str, class: Option<&str>) -> Value {
+    json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+        "spec": {"accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": {"requests": {"storage": "1Mi"}}}})
+}
+
+/// The pod `p`, with a claim at `/v`.
+fn pod(node: &str, claim: &str, script: &str) -> Value {
+    let mut pod = given::pod("p", script);
+    let spec = &mut pod["spec"];
+    spec["nodeName"] = node.into();
+    spec["restartPolicy"] = "Never".into();
+    spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+    pod
+}
+
+fn run(cluster: &Cluster, pod: &Value) {
+    cluster.api().create(PODS, pod);
+    shows(cluster, "get pod p -o yaml", "phase: Succeeded");
+    cluster.skiff("delete pod p").ok();
+}
+
+fn shows(cluster: &Cluster, command: &str, words: &str) {
+    wait::until(&format!("{command} shows {words}"), PODS_MAX, || {
+        let said = cluster.skiff(command).result()?;
+        said.contains(words).then_some(()).ok_or(said)
+    });
+}
+
+fn gone(what: &str, exists: impl Fn() -> bool) {
+    wait::until(&format!("{what} is gone"), PODS_MAX, || {
+        (!exists()).then_some(()).ok_or_else(String::new)
+    });
+}
+
+fn volume_of(cluster: &Cluster, claim: &str) -> Value {
+    let claim = cluster.api().get(&format!("{CLAIMS}/{claim}"));
+    cluster
+        .api()
+        .get(&format!("{VOLUMES}/{}", text(&claim["spec"]["volumeName"])))
+}
+
+fn at_home(cluster: &Cluster, claim: &str) -> PathBuf {
+    let dir = cluster
+        .data()
+        .join("agents")
+        .join(HOME)
+        .join(text(&volume_of(cluster, claim)["spec"]["local"]["path"]));
+    assert!(dir.is_dir(), "{}", dir.display());
+    dir
+}
