@@ -68,7 +68,10 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn warn(class: &At<'_, '_>, found: &mut Warnings) {
-    found.ignored(class, &["allowedTopologies"]);
+    // The scheduler honours them.
+    if class.field("volumeBindingMode").text() != "WaitForFirstConsumer" {
+        found.ignored(class, &["allowedTopologies"]);
+    }
     let provisioner = class.field("provisioner");
     match provisioner.text() {
         LOCAL => found.ignored(class, &["mountOptions", "parameters"]),
