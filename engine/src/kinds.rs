@@ -38,6 +38,9 @@ mod service;
 mod service_account;
 mod signing_request;
 mod stateful_set;
+mod storage_class;
+mod volume;
+mod volume_claim;
 mod warnings;
 mod webhooks;
 mod workload;
@@ -143,6 +146,9 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::PodDisruptionBudget => &budget::RULES,
         Kind::ResourceQuota => &resource_quota::RULES,
         Kind::Lease => &lease::RULES,
+        Kind::PersistentVolume => &volume::RULES,
+        Kind::PersistentVolumeClaim => &volume_claim::RULES,
+        Kind::StorageClass => &storage_class::RULES,
         Kind::Role | Kind::ClusterRole => &role::RULES,
         Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
         Kind::CertificateSigningRequest => &signing_request::RULES,

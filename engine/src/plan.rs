@@ -23,6 +23,7 @@ mod disruption;
 mod endpoint_mirror;
 mod endpoint_slice;
 mod endpoints;
+mod ephemeral_volume;
 mod events;
 mod fencing;
 mod garbage;
@@ -35,6 +36,8 @@ mod pod_gc;
 mod replica_set;
 mod resource_quota;
 mod stateful_set;
+mod volume;
+mod volume_claim;
 mod workload;
 #[cfg(test)]
 pub(crate) mod world;
@@ -44,6 +47,7 @@ use skiff_api::{Key, Kind, Millis, Object};
 pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
 pub use self::deletion::disrupted;
+pub(crate) use self::deletion::let_go;
 pub use self::fencing::{Fencing, Grantor};
 pub use self::ingress_status::{Reached, ingress_statuses};
 pub use self::node_health::{Heartbeats, SILENT_AFTER, node_health};
@@ -128,6 +132,9 @@ pub fn controllers() -> Vec<Controller> {
         events::CONTROLLER,
         node_cidr::CONTROLLER,
         crate::schedule::REBALANCE,
+        volume::CONTROLLER,
+        volume_claim::CONTROLLER,
+        ephemeral_volume::CONTROLLER,
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_mirror::CONTROLLER,

@@ -70,6 +70,7 @@ async fn agent_of(
     };
     let tunnel = Arc::new(Tunnel {
         fence: Arc::default(),
+        volumes: crate::volumes::Volumes::new("/nowhere".as_ref()),
         agent_id: "id".into(),
         identity: watch::channel(Arc::new(identity)).1,
         heartbeat: Duration::from_secs(1),
