@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::canary::Observed;
+use crate::usage::{Duties, Traffics};
 
 pub use class::{
     CLASS, CONTROLLER, Class, DEFAULT_CLASS, Elsewhere, OLD_CLASS, default_class, elsewhere,
@@ -52,6 +53,9 @@ pub struct Report {
     pub gateway: Gateway,
     /// What it counts of the canaries that are being judged.
     pub canaries: Vec<Observed>,
+    /// What it counts of the Services of autoscalers.
+    #[serde(default)]
+    pub traffic: Traffics,
 }
 
 impl Report {
@@ -69,6 +73,7 @@ impl Report {
                 errors: 0,
             },
             canaries: Vec::new(),
+            traffic: Traffics::default(),
         }
     }
 }
@@ -82,6 +87,8 @@ pub struct Told {
     /// What certificate authorities may ask it now.
     #[serde(default)]
     pub challenges: Vec<Challenge>,
+    /// What it does for autoscalers. A new leader says nothing at first, and the duties stay.
+    pub duties: Option<Duties>,
 }
 
 /// By what a certificate authority finds out that a host is Skiff's (RFC 8555, 8).

@@ -1,6 +1,7 @@
 //! The words of Skiff: kinds and their names, keys, objects in wire form, quantities, selectors,
 //! times, `Status` errors, manifests, images' names, gateways and canaries. Knows nothing of the other crates and does no I/O.
 
+pub mod autoscaler;
 pub mod canary;
 pub mod definition;
 pub mod duration;
@@ -25,6 +26,7 @@ mod support;
 mod taint;
 mod time;
 mod typed;
+pub mod usage;
 mod view;
 pub mod webhook;
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::autoscaler;
 use crate::definition::{Definition, ScalePaths, Structure, Version};
 use crate::kind::{Kind, Subresource};
 use crate::object::Object;
@@ -34,6 +35,8 @@ enum Source {
     Definition(Object, usize),
     /// In [`EVENT_FIELDS`].
     Events,
+    /// In [`autoscaler`].
+    Autoscalers,
 }
 
 /// How a version of a custom kind is defined.
@@ -59,9 +62,17 @@ impl Resource {
         source: Source::Events,
     };
 
+    /// HorizontalPodAutoscalers, as `autoscaling/v1` shows them.
+    pub const AUTOSCALERS_V1: Self = Self {
+        kind: Kind::HorizontalPodAutoscaler,
+        source: Source::Autoscalers,
+    };
+
     /// The resources that need no definition.
     pub fn built_in() -> impl Iterator<Item = Self> {
-        Kind::all().map(Self::from).chain([Self::EVENTS])
+        Kind::all()
+            .map(Self::from)
+            .chain([Self::EVENTS, Self::AUTOSCALERS_V1])
     }
 
     /// Finds a built-in resource by the parts of its path.
@@ -69,6 +80,7 @@ impl Resource {
     pub fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
         match (group, version, plural) {
             ("events.k8s.io", "v1", "events") => Some(Self::EVENTS),
+            ("autoscaling", "v1", "horizontalpodautoscalers") => Some(Self::AUTOSCALERS_V1),
             _ => Kind::by_path(group, version, plural).map(Self::from),
         }
     }
@@ -94,7 +106,7 @@ impl Resource {
     fn place(&self) -> Option<(&Object, usize)> {
         match &self.source {
             Source::Definition(definition, place) => Some((definition, *place)),
-            Source::Table | Source::Events => None,
+            Source::Table | Source::Events | Source::Autoscalers => None,
         }
     }
 
@@ -142,13 +154,16 @@ impl Resource {
     pub fn group(&self) -> &'static str {
         match self.source {
             Source::Events => "events.k8s.io",
-            Source::Table | Source::Definition(..) => self.kind.info().group,
+            Source::Table | Source::Autoscalers | Source::Definition(..) => self.kind.info().group,
         }
     }
 
     /// The version: `v1`.
     #[must_use]
     pub fn version(&self) -> &str {
+        if self.source == Source::Autoscalers {
+            return "v1";
+        }
         let defined = self.defined_version();
         defined.map_or(self.kind.info().version, |version| &version.name)
     }
@@ -263,6 +278,7 @@ impl Resource {
         let schema = match self.source {
             Source::Table => Some(self.kind.schema()),
             Source::Events => schema::kubernetes("events.v1.Event"),
+            Source::Autoscalers => schema::kubernetes("autoscaling.v1.HorizontalPodAutoscaler"),
             Source::Definition(..) => self.custom().map(|custom| custom.structure.types()),
         };
         schema.unwrap_or_else(Type::any)
@@ -283,7 +299,7 @@ impl Resource {
     #[must_use]
     pub fn internal(&self) -> Self {
         match self.source {
-            Source::Events => self.kind.into(),
+            Source::Events | Source::Autoscalers => self.kind.into(),
             Source::Table | Source::Definition(..) => self.clone(),
         }
     }
@@ -300,7 +316,7 @@ impl Resource {
     fn renamed(&self) -> &'static [(&'static str, &'static str)] {
         match self.source {
             Source::Events => &EVENT_FIELDS,
-            Source::Table | Source::Definition(..) => &[],
+            Source::Table | Source::Autoscalers | Source::Definition(..) => &[],
         }
     }
 
@@ -316,6 +332,11 @@ impl Resource {
             }
         }
         fields.insert("apiVersion".into(), to.api_version().into());
+        if self.source == Source::Autoscalers {
+            autoscaler::to_v2(value);
+        } else if to.source == Source::Autoscalers {
+            autoscaler::to_v1(value);
+        }
     }
 
     /// An object's value in this version. A custom resource has the fields and defaults of today's schema.
@@ -333,7 +354,7 @@ impl Resource {
     pub fn write(&self, object: &Object, out: &mut Vec<u8>) {
         let is_as_stored = match &self.source {
             Source::Table => true,
-            Source::Events => false,
+            Source::Events | Source::Autoscalers => false,
             Source::Definition(definition, _) => {
                 let is_stored = self.defined_version().is_some_and(|one| one.storage);
                 is_stored

@@ -16,6 +16,7 @@ mod servers;
 mod session;
 mod sim;
 mod token;
+mod usage;
 mod write;
 
 use std::path::PathBuf;
@@ -43,6 +44,7 @@ pub(crate) use session::{
 };
 pub(crate) use sim::SimArgs;
 pub(crate) use token::{CreateTokenArgs, RevokeTokenArgs, TokenCommand};
+pub(crate) use usage::{AutoscaleArgs, SortBy, TopArgs};
 pub(crate) use write::{
     ApplyArgs, Cascade, ChangeArgs, CordonArgs, CreateArgs, DeleteArgs, DrainArgs, DryRun,
     EditArgs, ExposeArgs, PatchArgs, PatchType, Rollout, ScaleArgs, SetCommand, StatusArgs,
@@ -172,6 +174,10 @@ pub(crate) enum Ask {
     Debug(DebugArgs),
     /// Set how many replicas a workload has
     Scale(ScaleArgs),
+    /// Let the replicas of a workload follow its load
+    Autoscale(AutoscaleArgs),
+    /// Show the CPU and memory that pods or nodes use
+    Top(TopArgs),
     /// Make a service in front of pods
     Expose(ExposeArgs),
     /// Change one thing of a workload

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use skiff_api::manifest::{self, Document, Place};
-use skiff_api::{Key, Kind, Scope};
+use skiff_api::{Key, Kind, Resource, Scope};
 
 use crate::connect::Cluster;
 use crate::error::CliError;
@@ -31,7 +31,8 @@ pub(crate) struct Manifest {
 
 /// Reads all objects that can have a name from the given files, in order.
 pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>, CliError> {
-    let documents = read_documents(files)?;
+    let mut documents = read_documents(files)?;
+    documents.iter_mut().for_each(to_stored_version);
     let definitions = documents
         .iter()
         .filter(|document| document.known_kind() == Some(Kind::CustomResourceDefinition));
@@ -46,6 +47,15 @@ pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Man
         .into_iter()
         .map(|document| resolve(cluster, document))
         .collect()
+}
+
+/// This client speaks one version of each built-in kind.
+fn to_stored_version(document: &mut Document) {
+    let old = Resource::AUTOSCALERS_V1;
+    if document.kind == old.kind().info().name && document.api_version == old.api_version() {
+        old.convert(&mut document.value, &old.internal());
+        document.api_version = old.stored_api_version();
+    }
 }
 
 fn read_documents(files: &[PathBuf]) -> Result<Vec<Document>, CliError> {

@@ -6,6 +6,7 @@ mod agent;
 mod annotate;
 mod apply;
 mod args;
+mod autoscale;
 mod cluster;
 mod compose;
 mod connect;
@@ -43,6 +44,7 @@ mod set_image;
 mod sim;
 mod table;
 mod token;
+mod top;
 mod user;
 mod version;
 mod wait;
@@ -133,6 +135,8 @@ async fn answer(cluster: &Cluster, verb: &Ask) -> Result<(), CliError> {
         Ask::PortForward(args) => session::forward::run(cluster, args).await,
         Ask::Debug(args) => session::debug::run(cluster, args).await,
         Ask::Scale(args) => scale::run(cluster, args).await,
+        Ask::Autoscale(args) => autoscale::run(cluster, args).await,
+        Ask::Top(args) => top::run(cluster, args).await,
         Ask::Expose(args) => expose::run(cluster, args).await,
         Ask::Set(args) => set_image::run(cluster, args).await,
         Ask::Rollout(args) => rollout::run(cluster, args).await,

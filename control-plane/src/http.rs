@@ -8,7 +8,7 @@
 //!   how it is answered;
 //! - `filter`, `fields`, `pages`: which objects; `list`, `watching`, `socket`, `read`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
-//! - `session`, `proxy`: connections to pods;
+//! - `session`, `proxy`: connections to pods; `metrics`: what pods and nodes use;
 //! - `about`, `discovery`, `openapi`, `access`: about the API.
 
 mod about;
@@ -25,6 +25,7 @@ mod filter;
 mod json;
 mod lapse;
 mod list;
+mod metrics;
 mod negotiate;
 mod openapi;
 mod options;

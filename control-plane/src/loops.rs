@@ -26,6 +26,7 @@ use crate::nodes::Nodes;
 use crate::pki::Pki;
 use crate::webhooks::Webhooks;
 
+mod autoscaling;
 mod canary;
 mod health;
 mod ingresses;
@@ -122,13 +123,14 @@ fn start(
         let stop = stop.clone();
         loops.spawn(async move { stop.run_until_cancelled(runner.run()).await.unwrap_or(()) });
     }
-    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; 7] = [
+    let parts: [std::pin::Pin<Box<dyn Future<Output = ()> + Send>>; _] = [
         Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
         Box::pin(canary::run(store.clone(), heard.canaries.clone())),
         Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
+        Box::pin(autoscaling::run(store.clone(), heard.clone())),
         Box::pin(acme::run(store.clone(), heard.gateways.clone())),
     ];
     for part in parts {

@@ -24,6 +24,7 @@ mod attention;
 mod lease;
 mod link;
 mod requests;
+mod usage;
 
 pub use attention::{Attention, PACE as ATTENTION_PACE};
 use link::{Incoming, Link};

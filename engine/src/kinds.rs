@@ -3,6 +3,7 @@
 
 mod address;
 mod age;
+mod autoscaler;
 mod balancer;
 mod column;
 mod config_map;
@@ -125,6 +126,7 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::Deployment => &deployment::RULES,
         Kind::ReplicaSet => &replica_set::RULES,
         Kind::Lease => &lease::RULES,
+        Kind::HorizontalPodAutoscaler => &autoscaler::RULES,
         Kind::Role | Kind::ClusterRole => &role::RULES,
         Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
         Kind::CertificateSigningRequest => &signing_request::RULES,

@@ -7,6 +7,7 @@
 
 pub mod admit;
 mod apply;
+pub mod autoscale;
 pub mod budget;
 pub mod canary;
 mod command;
@@ -28,6 +29,7 @@ pub mod service_account;
 mod share;
 mod stamp;
 mod state;
+pub mod usage;
 pub mod webhook;
 
 pub use apply::{Applied, Change, Outcome};

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use skiff_api::Revision;
+use skiff_api::usage::Duties;
 use skiff_client::Client;
 use skiff_door::Share;
 use skiff_network::Catalog;
@@ -129,7 +130,8 @@ impl Gateway {
         let mut tasks = JoinSet::new();
         tasks.spawn(keep::follow(client.clone(), shown));
         let (asked, challenges) = watch::channel(Vec::new());
-        tasks.spawn(report::send(client.clone(), reported, asked));
+        let (assigned, duties) = watch::channel(Duties::new());
+        tasks.spawn(report::send(client.clone(), reported, asked, assigned));
         tasks.spawn(keep::tell(client, self.config.name.clone(), told));
         let sources = Sources {
             objects,
@@ -137,6 +139,7 @@ impl Gateway {
             notes,
             applied,
             challenges,
+            duties,
             reports,
         };
         self.serve(sources, stop).await

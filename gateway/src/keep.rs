@@ -13,6 +13,7 @@ use std::time::Duration;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use skiff_api::Revision;
 use skiff_api::gateway::{Challenge, Report};
+use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 use tokio::sync::{mpsc, watch};
 
@@ -67,6 +68,8 @@ pub struct Sources {
     pub applied: watch::Sender<Revision>,
     /// What certificate authorities may ask.
     pub challenges: watch::Receiver<Vec<Challenge>>,
+    /// What the gateway does for autoscalers.
+    pub duties: watch::Receiver<Duties>,
     /// What the servers are told of the gateway; begins with [`Config::report`](crate::Config::report).
     pub reports: watch::Sender<Arc<Report>>,
 }
@@ -123,6 +126,10 @@ pub(crate) async fn keep(
                 keeper.shared.proofs.set(challenges);
                 woken
             }
+            Ok(()) = sources.duties.changed() => {
+                keeper.shared.live().assign(&sources.duties.borrow());
+                Ok(())
+            }
             _ = sweep.tick() => {
                 keeper.sweep(&sources.notes);
                 Ok(())
@@ -152,6 +159,7 @@ impl Keeper {
             // Before the routes that ask for them.
             notes.extend(accounts::take_over(&self.shared.logins, &objects));
             let next = Arc::new(live.next(table, &catalog, self.workers, now));
+            next.assign(&sources.duties.borrow());
             self.shared.set_live(Arc::clone(&next));
             live.retire_but(&next);
             self.notes = notes;

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use skiff_api::usage::Duties;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
@@ -128,6 +129,14 @@ impl Live {
         let known = self.trials.get(&key).cloned();
         let trial = next.entry(key).or_insert_with(|| known.unwrap_or_default());
         Some(Arc::clone(trial))
+    }
+
+    /// Tells each upstream what it does for an autoscaler.
+    pub(crate) fn assign(&self, duties: &Duties) {
+        for (backend, upstream) in &self.upstreams {
+            let duty = duties.get(&backend.service.to_string());
+            upstream.demand.set_duty(duty.copied());
+        }
     }
 
     /// Closes what the next one does not use any more.

@@ -97,8 +97,6 @@ struct Routed {
     live: Arc<LiveRoute>,
     upstream: Arc<Upstream>,
     host: HeaderValue,
-    /// Whether it is a call of gRPC to a service that speaks it.
-    is_stream: bool,
     /// The endpoint that it should get.
     again: Option<Again>,
 }
@@ -145,9 +143,7 @@ fn route(
         metrics::Version::Stable => live.stable.as_ref(),
         metrics::Version::Canary => live.canary.as_ref(),
     };
-    // Streams of gRPC may be as long as they like, and may listen for long before they answer.
-    let is_stream = headers::is_grpc(&head.headers)
-        && upstream.is_some_and(|upstream| upstream.protocol() == Protocol::Http2);
+    let is_stream = upstream.is_some_and(|upstream| is_stream(head, upstream));
     let bytes_max = settings.body_max.filter(|_| !is_stream);
     if let (Some(most), Some(length)) = (bytes_max, content_length(&head.headers))
         && length > most
@@ -166,9 +162,13 @@ fn route(
         live: Arc::clone(live),
         upstream: Arc::clone(upstream),
         host,
-        is_stream,
         again,
     })
+}
+
+/// Streams of gRPC may be as long as they like, and may listen for long before they answer.
+fn is_stream(head: &Parts, upstream: &Upstream) -> bool {
+    headers::is_grpc(&head.headers) && upstream.protocol() == Protocol::Http2
 }
 
 /// Takes dot segments out of an address: rules and services must mean the same path.
@@ -243,7 +243,15 @@ async fn forward(
     if wants_tunnel && !body.is_end_stream() {
         return Err(Refusal::UpgradeBody);
     }
-    let bytes_max = settings.body_max.filter(|_| !routed.is_stream);
+    let upstream = &routed.upstream;
+    let nobody = |trouble| Refusal::Nobody(Some(upstream.backend.clone()), trouble);
+    let _stopwatch = upstream
+        .demand
+        .admit(&connection.worker.shared.urgent)
+        .await
+        .map_err(nobody)?;
+    let is_stream = is_stream(&head, upstream);
+    let bytes_max = settings.body_max.filter(|_| !is_stream);
     headers::forward(
         &mut head,
         &connection.via,
@@ -256,10 +264,10 @@ async fn forward(
     let attempts = attempt::Attempts {
         worker: &connection.worker,
         live: &routed.live,
-        upstream: &routed.upstream,
+        upstream,
         host: &routed.host,
         again: routed.again,
-        head_max: if routed.is_stream {
+        head_max: if is_stream {
             settings.idle_timeout
         } else {
             settings.response_timeout

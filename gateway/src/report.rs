@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use skiff_api::gateway::{Challenge, PATH, Report, Told};
+use skiff_api::usage::{Duties, Traffics};
 use skiff_client::{Client, Request};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -16,6 +17,9 @@ use crate::trial;
 
 /// How often the servers are told: a bad canary is found out this much later at most.
 const EVERY: Duration = Duration::from_secs(2);
+
+/// The least time between two reports. A held request is reported at once.
+const GAP: Duration = Duration::from_millis(50);
 
 /// All requests since the start, whatever has become of their routes.
 #[derive(Debug, Default)]
@@ -40,7 +44,16 @@ pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>)
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = shared.urgent.notified() => {}
+        }
+        let mut traffic = Traffics::default();
+        for upstream in shared.live().upstreams() {
+            if let Some(more) = upstream.traffic() {
+                traffic.add(upstream.backend.service.to_string(), more);
+            }
+        }
         let mut gateway = shown.borrow().gateway.clone();
         let connections = shared.connections.load(Ordering::Relaxed);
         gateway.connections = u64::try_from(connections).unwrap_or(u64::MAX);
@@ -50,16 +63,19 @@ pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>)
             instance: instance.clone(),
             gateway,
             canaries: trial::observed(&shared.live()),
+            traffic,
         }));
+        tokio::time::sleep(GAP).await;
     }
 }
 
 /// Sends each report to the servers. One that is lost is made up for by the next.
-/// What the servers say in return about certificate authorities is shown.
+/// What the servers say in return about certificate authorities and autoscalers is shown.
 pub(crate) async fn send(
     client: Client,
     mut reports: watch::Receiver<Arc<Report>>,
     shown: watch::Sender<Vec<Challenge>>,
+    duties: watch::Sender<Duties>,
 ) {
     let mut failing = false;
     while reports.changed().await.is_ok() {
@@ -74,6 +90,9 @@ pub(crate) async fn send(
                 failing = false;
                 // An older server may say something else.
                 let said: Told = serde_json::from_slice(&said).unwrap_or_default();
+                if let Some(new) = said.duties.filter(|new| *new != *duties.borrow()) {
+                    duties.send_replace(new);
+                }
                 shown.send_if_modified(|known| {
                     let is_new = *known != said.challenges;
                     *known = said.challenges;

@@ -57,6 +57,8 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) log: Option<AccessLog>,
     pub(crate) totals: Totals,
+    /// Told when a report cannot wait for its turn.
+    pub(crate) urgent: tokio::sync::Notify,
     pub(crate) logins: Logins,
     pub(crate) proofs: Proofs,
     /// Requests that belong to no route.
@@ -75,6 +77,7 @@ impl Shared {
             clock: Clock::start(),
             log,
             totals: Totals::default(),
+            urgent: tokio::sync::Notify::new(),
             logins: Logins::default(),
             proofs: Proofs::default(),
             unrouted: AtomicU64::new(0),

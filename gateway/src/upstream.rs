@@ -1,6 +1,7 @@
 //! The endpoints of a backend as the gateway uses them: who gets the next request, which
 //! connections are kept, who is left out. One per backend, kept over changes of the table.
 
+mod demand;
 mod endpoint;
 mod h2;
 mod link;
@@ -13,6 +14,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use skiff_api::usage::Traffic;
 use skiff_network::Catalog;
 
 use crate::balance::Tick;
@@ -36,6 +38,7 @@ const PICKS_MAX: u32 = 8;
 #[derive(Debug)]
 pub(crate) struct Upstream {
     pub(crate) backend: Backend,
+    pub(crate) demand: demand::Demand,
     state: RwLock<Arc<State>>,
     retries: AtomicU32,
 }
@@ -62,6 +65,7 @@ impl Upstream {
     pub(crate) fn new(backend: Backend) -> Self {
         Self {
             backend,
+            demand: demand::Demand::new(),
             state: RwLock::new(Arc::new(State::empty())),
             retries: AtomicU32::new(Budget::default().saved()),
         }
@@ -70,6 +74,25 @@ impl Upstream {
     /// Takes over what a catalog says. When this returns, no request goes to an endpoint that is
     /// none any more, and kept connections to it are closed.
     pub(crate) fn take_over(&self, catalog: &Catalog, workers: usize, now: Tick) {
+        self.replace_endpoints(catalog, workers, now);
+        let mut all = catalog
+            .slices_of(&self.backend.service)
+            .flat_map(|slice| &slice.endpoints);
+        self.demand
+            .set_ready(all.any(|endpoint| endpoint.takes_new()));
+    }
+
+    /// Takes a sample for a report, if the backend has an autoscaler.
+    pub(crate) fn traffic(&self) -> Option<Traffic> {
+        self.demand.traffic(|| {
+            self.state()
+                .endpoints
+                .iter()
+                .any(|endpoint| endpoint.load().open > 0)
+        })
+    }
+
+    fn replace_endpoints(&self, catalog: &Catalog, workers: usize, now: Tick) {
         let before = self.state();
         let (resolved, trouble) = match resolve(catalog, &self.backend) {
             Ok(resolved) => (resolved, None),

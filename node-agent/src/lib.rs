@@ -63,6 +63,7 @@ pub mod statuses;
 pub mod storage;
 pub mod token;
 pub mod tunnel;
+pub mod usage;
 pub mod volumes;
 pub mod work;
 

@@ -28,6 +28,8 @@ use skiff_api::Millis;
 use skiff_streams::Stdio;
 use tokio::net::TcpStream;
 
+use crate::usage::Counters;
+
 pub use disk::Disk;
 pub use error::{RuntimeError, Step};
 pub use observed::{
@@ -175,6 +177,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// What a container takes of the disk, in bytes: its own file system without the image, and its
     /// logs. The engine may have to look at every file.
     fn disk_use<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, i64>;
+
+    /// The kernel's counters of a container that was listed as running, if the agent can see them. Blocks on files.
+    fn counters(&self, id: &ContainerId) -> Option<Counters>;
 
     /// What a container wrote, oldest first; of a dead container as well, until it is removed.
     fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk>;

@@ -33,6 +33,7 @@ use crate::images::Loader;
 use crate::reconcile::View;
 use crate::refusal::Refused;
 use crate::runtime::Runtime;
+use crate::usage::Meter;
 
 /// The TLS protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";
@@ -71,6 +72,8 @@ pub struct Tunnel {
     pub runtime: Arc<dyn Runtime>,
     /// Where images go that people send.
     pub images: Loader,
+    /// Measures what is used.
+    pub meter: Meter,
     /// What exists.
     pub view: watch::Receiver<View>,
     /// Up to which revision the endpoints of services are in effect on this node; 0 while nobody

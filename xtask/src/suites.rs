@@ -71,6 +71,17 @@ pub(crate) const SUITES: &[Suite] = &[
         ],
     },
     Suite {
+        name: "autoscaling",
+        needs: &[
+            Need::Skiff,
+            Need::Docker,
+            Need::Busybox,
+            Need::Network,
+            Need::Clients,
+            Need::Curl,
+        ],
+    },
+    Suite {
         name: "access",
         needs: &[
             Need::Skiff,

@@ -41,6 +41,7 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("GET", "/healthz", Everybody),
     ("GET", "/version", Everybody),
     ("GET", "/", Admins),
+    ("GET", "/metrics", Admins),
     ("GET", "/api", Known),
     ("GET", "/api/*", Known),
     ("GET", "/apis", Known),

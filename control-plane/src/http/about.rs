@@ -6,13 +6,14 @@ use axum::body::Body;
 use axum::response::Response;
 use http::request::Parts;
 use http::{Method, StatusCode};
+use skiff_api::usage;
 use skiff_engine::State;
 use skiff_engine::rbac::Action;
 use tokio::time::Instant;
 
 use super::path::Route;
 use super::reply::{self, Refused};
-use super::{Api, access, discovery, not_allowed, not_found, openapi};
+use super::{Api, access, discovery, metrics, not_allowed, not_found, openapi};
 use crate::audit::Entry;
 use crate::auth::{What, Who, permit};
 
@@ -48,6 +49,8 @@ impl Api {
         match (route, who.identity) {
             _ if !fits => Err(not_allowed()),
             (Route::Health, _) => Ok(self.health(path).await),
+            (Route::Metrics, _) => Ok(metrics::prometheus(self).await),
+            (Route::Usage(target), _) => metrics::objects(self, target, parts.uri.query()).await,
             (Route::Version, _) => Ok(discovery::version()),
             (Route::Review(asked, namespace), Some(who)) => {
                 access::review(self, who, (*asked, namespace), parts, body).await
@@ -59,6 +62,15 @@ impl Api {
     }
 
     async fn permit_about(&self, route: &Route, who: &Who<'_>, path: &str) -> Result<(), Refused> {
+        if let Route::Usage(target) = route {
+            let (name, namespace) = (
+                target.name.as_deref(),
+                target.namespace.as_deref().unwrap_or(""),
+            );
+            let verb = if name.is_some() { "get" } else { "list" };
+            let action = Action::new(verb, usage::GROUP, target.kind().info().plural, name);
+            return permit(&self.store, who, &What::Action(namespace, action)).await;
+        }
         let Route::Review(asked, namespace) = route else {
             return permit(
                 &self.store,
@@ -119,6 +131,11 @@ fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<R
         Route::OpenApiV2 => Some(openapi::legacy(headers, state)),
         Route::OpenApiV3 => Some(openapi::root(state)),
         Route::OpenApiV3Of(version) => openapi::document(version, state),
-        Route::Version | Route::Health | Route::Review(..) | Route::Objects(_) => None,
+        Route::Version
+        | Route::Health
+        | Route::Review(..)
+        | Route::Metrics
+        | Route::Usage(_)
+        | Route::Objects(_) => None,
     }
 }

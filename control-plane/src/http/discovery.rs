@@ -7,14 +7,14 @@ use axum::response::Response;
 use http::header::VARY;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use skiff_api::{Kind, Resource, Scope, Subresource};
+use skiff_api::{Kind, Resource, Scope, Subresource, usage};
 use skiff_engine::State;
 
 use super::access::Review;
 use super::json::set;
 use super::negotiate::{self, Discovery};
 use super::path::GroupVersion;
-use super::reply;
+use super::{metrics, reply};
 
 /// What can be done with objects of every kind.
 const VERBS: [&str; 8] = [
@@ -36,7 +36,8 @@ const COMMIT: &str = env!("SKIFF_COMMIT");
 
 /// `/`.
 pub(super) fn root(state: &State) -> Response {
-    let fixed = "/api /api/v1 /apis /healthz /livez /openapi/v2 /openapi/v3 /readyz /version";
+    let fixed =
+        "/api /api/v1 /apis /healthz /livez /metrics /openapi/v2 /openapi/v3 /readyz /version";
     let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
     for Group { name, versions } in Groups::named(state).0 {
         paths.push(format!("/apis/{name}"));
@@ -129,7 +130,7 @@ pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Respons
         let parts = of.subresources().iter();
         resources.extend(parts.map(|part| subresource(of, *part)));
     }
-    resources.extend(reviews_of(&version.group).map(review));
+    resources.extend(computed(&version.group).map(|one| one.plain()));
     let list = json!({
         "kind": "APIResourceList",
         "apiVersion": "v1",
@@ -158,6 +159,7 @@ impl Groups {
         for name in OTHER_GROUPS {
             groups.version(name, "v1");
         }
+        groups.version(usage::GROUP, usage::VERSION);
         groups
     }
 
@@ -215,9 +217,58 @@ fn maturity(version: &str) -> (u8, u32, u32) {
     parts().unwrap_or_default()
 }
 
-fn reviews_of(group: &str) -> impl Iterator<Item = Review> {
-    let reviews = Review::ALL.into_iter();
-    reviews.filter(move |review| review.group() == group)
+/// A resource whose answers are computed and not stored.
+struct Computed {
+    plural: String,
+    singular: String,
+    kind: String,
+    scope: Scope,
+    verbs: &'static [&'static str],
+}
+
+fn computed(group: &str) -> impl Iterator<Item = Computed> {
+    let reviews = Review::ALL
+        .into_iter()
+        .filter(move |review| review.group() == group);
+    let reviews = reviews.map(|review| Computed {
+        plural: review.plural(),
+        singular: review.singular(),
+        kind: review.kind().to_owned(),
+        scope: review.scope(),
+        verbs: &["create"],
+    });
+    let measured = metrics::KINDS
+        .into_iter()
+        .filter(move |_| group == usage::GROUP);
+    reviews.chain(measured.map(|kind| Computed {
+        plural: kind.info().plural.to_owned(),
+        singular: String::new(),
+        kind: format!("{kind}Metrics"),
+        scope: kind.info().scope,
+        verbs: &["get", "list"],
+    }))
+}
+
+impl Computed {
+    fn plain(&self) -> Value {
+        json!({
+            "name": self.plural,
+            "singularName": self.singular,
+            "namespaced": self.scope == Scope::Namespaced,
+            "kind": self.kind,
+            "verbs": self.verbs,
+        })
+    }
+
+    fn aggregated(&self, group: &str, version: &str) -> Value {
+        json!({
+            "resource": self.plural,
+            "responseKind": {"group": group, "version": version, "kind": self.kind},
+            "scope": self.scope.word(),
+            "singularResource": self.singular,
+            "verbs": self.verbs,
+        })
+    }
 }
 
 impl Group {
@@ -233,15 +284,7 @@ impl Group {
     fn aggregated(&self) -> Value {
         let versions = self.versions.iter().map(|(version, kinds)| {
             let mut resources: Vec<Value> = kinds.iter().map(aggregated_resource).collect();
-            resources.extend(reviews_of(&self.name).map(|review| {
-                json!({
-                    "resource": review.plural(),
-                    "responseKind": {"group": self.name, "version": "v1", "kind": review.kind()},
-                    "scope": review.scope().word(),
-                    "singularResource": review.singular(),
-                    "verbs": ["create"],
-                })
-            }));
+            resources.extend(computed(&self.name).map(|one| one.aggregated(&self.name, version)));
             json!({"version": version, "resources": resources, "freshness": "Current"})
         });
         let versions: Vec<Value> = versions.collect();
@@ -315,16 +358,6 @@ const fn subresource_verbs(part: Subresource) -> &'static [&'static str] {
         Subresource::Exec | Subresource::Attach | Subresource::PortForward => &["create", "get"],
         Subresource::Proxy => &["create", "delete", "get", "patch", "update"],
     }
-}
-
-fn review(review: Review) -> Value {
-    json!({
-        "name": review.plural(),
-        "singularName": review.singular(),
-        "namespaced": review.scope() == Scope::Namespaced,
-        "kind": review.kind(),
-        "verbs": ["create"],
-    })
 }
 
 fn aggregated(version: &str, groups: &Groups) -> Response {

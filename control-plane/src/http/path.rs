@@ -3,9 +3,10 @@
 
 use std::borrow::Cow;
 
-use skiff_api::{Key, Kind, Resource, Scope, Subresource};
+use skiff_api::{Key, Kind, Resource, Scope, Subresource, usage};
 
 use super::access::Review;
+use super::metrics;
 use super::query::percent_decode;
 
 /// What a path leads to.
@@ -33,6 +34,10 @@ pub(crate) enum Route {
     OpenApiV3Of(GroupVersion),
     /// A question about rights, and the namespace of a local one.
     Review(Review, String),
+    /// `/metrics`.
+    Metrics,
+    /// What pods or nodes use, in `metrics.k8s.io`.
+    Usage(Target),
     /// Objects of a kind.
     Objects(Target),
 }
@@ -88,6 +93,7 @@ impl Route {
             [""] => Some(Self::Root),
             ["livez" | "readyz" | "healthz"] => Some(Self::Health),
             ["version"] => Some(Self::Version),
+            ["metrics"] => Some(Self::Metrics),
             ["api"] => Some(Self::CoreVersions),
             ["apis"] => Some(Self::Groups),
             ["apis", group] => Some(Self::Group((*group).to_owned())),
@@ -100,6 +106,9 @@ impl Route {
                 Some(Self::OpenApiV3Of(GroupVersion::new(group, version)))
             }
             ["api", version, rest @ ..] => Self::resource("", version, rest, find),
+            ["apis", usage::GROUP, usage::VERSION, rest @ ..] if !rest.is_empty() => {
+                Self::usage(rest)
+            }
             ["apis", group, version, rest @ ..] => {
                 let (plural, namespace) = match rest {
                     [plural] => (*plural, ""),
@@ -115,6 +124,15 @@ impl Route {
             }
             _ => None,
         }
+    }
+
+    /// The figures of pods and nodes have the same paths in their group as the objects in the core group.
+    fn usage(rest: &[&str]) -> Option<Self> {
+        let Self::Objects(target) = Self::resource("", "v1", rest, &Resource::by_path)? else {
+            return None;
+        };
+        let is_measured = metrics::KINDS.contains(&target.kind()) && target.subresource.is_none();
+        is_measured.then_some(Self::Usage(target))
     }
 
     fn resource(group: &str, version: &str, rest: &[&str], find: Find<'_>) -> Option<Self> {

@@ -17,10 +17,12 @@ use axum::{Extension, Router};
 use bytes::Bytes;
 use http::StatusCode;
 use skiff_api::gateway::{Challenge, Gateway, Heard, Host, Known, PATH, Report, Told};
+use skiff_api::usage::{Duties, Traffics};
 use skiff_api::{Key, Kind, Reason};
 use skiff_engine::State;
 use skiff_engine::plan::Reached;
 use skiff_store::Store;
+use tokio::sync::Notify;
 
 use super::canary::Canaries;
 use crate::auth::Identity;
@@ -42,11 +44,16 @@ struct Board {
     heard: BTreeMap<(Host, String), Last>,
     /// What every gateway is told with the answer to its report.
     challenges: Vec<Challenge>,
+    /// What every gateway does for autoscalers.
+    duties: Option<Duties>,
+    /// Told when a gateway holds a request.
+    held: Arc<Notify>,
 }
 
 #[derive(Debug)]
 struct Last {
     gateway: Gateway,
+    traffic: Traffics,
     at: Instant,
     /// How often it was heard.
     reports: u64,
@@ -91,8 +98,8 @@ async fn report(
         };
         let named = (host, gateway.name.clone());
         let judged = canaries.take(&named, &report.instance, report.canaries, &state, now);
-        let challenges = gateways.hear(named, gateway, now);
-        Ok(reply::value(StatusCode::OK, &Told { judged, challenges }))
+        let told = gateways.hear(named, gateway, report.traffic, now);
+        Ok(reply::value(StatusCode::OK, &Told { judged, ..told }))
     };
     take().unwrap_or_else(|refused: Refused| reply::status(&refused))
 }
@@ -134,16 +141,60 @@ impl Gateways {
     }
 
     /// Takes what a gateway tells; returns what it is told.
-    fn hear(&self, named: (Host, String), gateway: Gateway, now: Instant) -> Vec<Challenge> {
+    fn hear(
+        &self,
+        named: (Host, String),
+        gateway: Gateway,
+        mut traffic: Traffics,
+        now: Instant,
+    ) -> Told {
         let mut board = self.lock();
+        traffic.0.retain(|service, _| {
+            board
+                .duties
+                .as_ref()
+                .is_some_and(|all| all.contains_key(service))
+        });
+        if traffic.0.values().any(|traffic| traffic.is_held) {
+            board.held.notify_one();
+        }
         let before = board.heard.get(&named).map_or(0, |last| last.reports);
         let last = Last {
             gateway,
+            traffic,
             at: now,
             reports: before + 1,
         };
         board.heard.insert(named, last);
-        board.challenges.clone()
+        Told {
+            judged: 0,
+            challenges: board.challenges.clone(),
+            duties: board.duties.clone(),
+        }
+    }
+
+    /// Sets what gateways do for autoscalers from their next report on.
+    pub(crate) fn assign(&self, duties: Duties) {
+        self.lock().duties = Some(duties);
+    }
+
+    /// The traffic of all gateways together.
+    pub(crate) fn traffic(&self) -> Traffics {
+        let (board, mut sum) = (self.lock(), Traffics::default());
+        let heard = board
+            .heard
+            .values()
+            .filter(|last| last.at.elapsed() < SILENT);
+        for (service, traffic) in heard.flat_map(|last| &last.traffic.0) {
+            sum.add(service.clone(), *traffic);
+        }
+        sum
+    }
+
+    /// Returns when a gateway has reported a held request.
+    pub(crate) async fn held(&self) {
+        let held = Arc::clone(&self.lock().held);
+        held.notified().await;
     }
 
     /// Has every gateway answer these challenges; returns when they all can. For one caller at a time.

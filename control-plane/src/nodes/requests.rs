@@ -122,7 +122,7 @@ impl Nodes {
         within(OPEN_MAX, node, opening).await
     }
 
-    fn begin<'a>(
+    pub(super) fn begin<'a>(
         &self,
         node: &'a str,
         caller: Caller,

@@ -32,6 +32,8 @@ pub enum Trouble {
     Protocol(Arc<str>),
     /// No endpoint is ready.
     NoEndpoints,
+    /// No endpoint is ready, and no more requests can wait for one.
+    TooManyHeld,
     /// What the table says.
     Refused(Arc<str>),
 }
@@ -46,6 +48,7 @@ impl Trouble {
             Self::ExternalName => "external-name",
             Self::Protocol(_) => "protocol-not-supported",
             Self::NoEndpoints => "no-endpoints",
+            Self::TooManyHeld => "too-many-held",
             Self::Refused(_) => "backend-refused",
         }
     }
@@ -65,6 +68,7 @@ impl fmt::Display for Trouble {
                 "the service's port speaks {protocol}, which the gateway does not"
             ),
             Self::NoEndpoints => f.write_str("no pod of the service is ready"),
+            Self::TooManyHeld => f.write_str("too many requests wait for the service to start"),
             Self::Refused(why) => f.write_str(why),
         }
     }

@@ -77,6 +77,7 @@ impl Rig {
             notes: told,
             applied: applying,
             challenges: asked,
+            duties: watch::channel(Default::default()).1,
             reports: reporting,
         };
         let stop = CancellationToken::new();

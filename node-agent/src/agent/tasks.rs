@@ -99,6 +99,7 @@ impl Agent {
         let (connected, links) = watch::channel(BTreeSet::new());
         let news = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
+            meter: Default::default(),
             agent_id: self.process.clone(),
             identity: self.identity.clone(),
             heartbeat: self.config.heartbeat,

@@ -385,6 +385,10 @@ impl Runtime for DockerRuntime {
         Box::pin(disk::used(&self.docker, id))
     }
 
+    fn counters(&self, id: &ContainerId) -> Option<crate::usage::Counters> {
+        crate::usage::kernel::container(&id.0, self.details.pid(&id.0)?)
+    }
+
     fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
         logs::logs(&self.docker, id, options)
     }

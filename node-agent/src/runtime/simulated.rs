@@ -331,6 +331,10 @@ impl Runtime for SimRuntime {
         self.call(Step::List, |world, _| Ok(world.disk_use(id)))
     }
 
+    fn counters(&self, _: &ContainerId) -> Option<crate::usage::Counters> {
+        None
+    }
+
     fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
         let mut world = self.lock();
         match world.admit(Step::Logs).and_then(|()| world.log(id)) {

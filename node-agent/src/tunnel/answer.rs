@@ -63,6 +63,7 @@ impl Tunnel {
                 ok()
             }
             ("GET", ["healthz"]) => ok(),
+            ("GET", ["usage"]) => Ok(self.usage().await),
             ("GET", ["pods", _, name, uid, "log"]) => {
                 let asked = logs::Asked::parse(name, uid, uri.query().unwrap_or(""));
                 asked.and_then(|asked| self.open_log(&asked))
@@ -85,6 +86,13 @@ impl Tunnel {
     fn take_welcome(&self) {
         self.welcome
             .send_if_modified(|welcome| !std::mem::replace(welcome, true));
+    }
+
+    async fn usage(&self) -> Answer {
+        let sights = Arc::clone(&self.view.borrow().sights);
+        let usage = self.meter.measure(&self.runtime, &sights).await;
+        let body = serde_json::to_vec(&usage.unwrap_or_default()).unwrap_or_default();
+        whole(StatusCode::OK, "application/json", body.into())
     }
 
     /// Takes in an archive of images, and answers with their names.

@@ -69,6 +69,7 @@ async fn agent_of(
         instance: String::new(),
     };
     let tunnel = Arc::new(Tunnel {
+        meter: Default::default(),
         agent_id: "id".into(),
         identity: watch::channel(Arc::new(identity)).1,
         heartbeat: Duration::from_secs(1),

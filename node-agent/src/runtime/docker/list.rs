@@ -67,6 +67,7 @@ struct Detail {
     phase: Phase,
     state: ContainerState,
     resources: Resources,
+    pid: Option<i32>,
     /// While its process is watched.
     _watched: Option<Arc<Watched>>,
 }
@@ -162,6 +163,11 @@ impl Details {
         self.lock().remove(id);
     }
 
+    /// The main process of a container.
+    pub(super) fn pid(&self, id: &str) -> Option<i32> {
+        self.lock().get(id)?.pid
+    }
+
     /// The ends of the containers that were listed as running.
     pub(super) fn ends(&self) -> impl Stream<Item = Wake> + use<> {
         self.exits.wakes()
@@ -251,6 +257,7 @@ impl Details {
                 phase,
                 state,
                 resources,
+                pid,
                 _watched: watched.map(Arc::new),
             }
         }))

@@ -107,6 +107,7 @@ async fn rig(ends: usize, given: usize) -> (Rig, Vec<End>) {
     let clock = || skiff_api::Millis(1000);
     let runtime: Arc<dyn Runtime> = Arc::new(SimRuntime::new("n1", info, Images::All, clock));
     let tunnel = Arc::new(Tunnel {
+        meter: Default::default(),
         agent_id: "id".into(),
         identity: watch::channel(Arc::new(identity)).1,
         heartbeat: Duration::from_secs(1),

@@ -1,0 +1,44 @@
+//! Asks agents what their nodes and pods use. A node that answers late or wrongly has no figures.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::Method;
+use skiff_api::usage::NodeUsage;
+use skiff_engine::usage::Measured;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Caller, Nodes};
+
+/// How long all agents together may take. An agent's first measurement takes half a second.
+const TIME_MAX: Duration = Duration::from_secs(3);
+/// The longest answer: enough for more than a thousand containers.
+const BYTES_MAX: usize = 256 << 10;
+
+impl Nodes {
+    /// Asks all of these nodes at once, each on its own connection.
+    pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller) -> Measured {
+        let (deadline, mut measured) = (Instant::now() + TIME_MAX, Measured::default());
+        let mut answers: FuturesUnordered<_> = nodes
+            .into_iter()
+            .map(|node| self.usage(node, caller))
+            .collect();
+        while let Ok(Some(answer)) = timeout_at(deadline, answers.next()).await {
+            if let Some((node, usage)) = answer {
+                measured.insert(node, usage);
+            }
+        }
+        measured
+    }
+
+    async fn usage(&self, node: Arc<str>, caller: Caller) -> Option<(Arc<str>, NodeUsage)> {
+        let (_, answer) = self.begin(&node, caller, Method::GET, "/usage").ok()?;
+        let body = Body::from_stream(answer.await.ok()?.into_body());
+        let usage = serde_json::from_slice(&to_bytes(body, BYTES_MAX).await.ok()?).ok()?;
+        Some((Arc::clone(&node), usage))
+    }
+}

@@ -1,0 +1,144 @@
+//! Decides how many replicas the targets of HorizontalPodAutoscalers get. Figures, memory and time are arguments.
+//!
+//! `target` finds the workload, `metric` reads the figures, `ratio` makes a recommendation of each metric,
+//! `behavior` damps it, and `decision` puts these steps together.
+#![expect(
+    clippy::indexing_slicing,
+    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+)]
+
+mod behavior;
+mod decision;
+mod metric;
+mod ratio;
+mod target;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use skiff_api::json::{annotation, items};
+use skiff_api::usage::{Duties, Duty, Traffics, ZERO_AFTER};
+use skiff_api::{Kind, Uid, duration};
+
+use self::behavior::History;
+use self::decision::Decision;
+use self::target::Target;
+use crate::usage::Measured;
+use crate::{Stamper, State, Write};
+
+pub(crate) use behavior::complete as complete_behavior;
+pub(crate) use metric::{SOURCES, source_field};
+
+/// What was measured for a pass.
+#[derive(Clone, Debug, Default)]
+pub struct Figures {
+    /// From agents.
+    pub usage: Measured,
+    /// From all gateways together.
+    pub traffic: Traffics,
+    /// The leader's monotonic clock.
+    pub clock: Duration,
+}
+
+/// What a leader remembers of each autoscaler. A new leader begins with an empty memory.
+#[derive(Debug, Default)]
+pub struct Memory(BTreeMap<Uid, History>);
+
+/// The reason and the message of a condition.
+type Why = (&'static str, String);
+
+/// The nodes that have to measure, and what gateways have to do.
+#[must_use]
+pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
+    let (mut nodes, mut duties) = (BTreeSet::new(), Duties::new());
+    for autoscaler in state.list(Kind::HorizontalPodAutoscaler, None) {
+        let value = autoscaler.to_value();
+        let duty = zero_after(&value).map_or(Duty::Count, |_| Duty::Hold);
+        for service in services(&value) {
+            let known = duties.entry(service).or_insert(duty);
+            *known = duty.max(*known);
+        }
+        if items(&value, "/spec/metrics")
+            .iter()
+            .any(|metric| metric["type"] != "Object")
+        {
+            let pods = Target::find(state, &value).and_then(|target| target.pods(state));
+            nodes.extend(
+                pods.iter()
+                    .flatten()
+                    .filter_map(|pod| pod.pod()?.node.clone()),
+            );
+        }
+    }
+    (nodes, duties)
+}
+
+/// Decides once for every autoscaler. Of several with the same target, the oldest one scales.
+pub fn pass(
+    state: &State,
+    figures: &Figures,
+    memory: &mut Memory,
+    stamper: &mut Stamper,
+) -> Vec<Write> {
+    let mut autoscalers: Vec<_> = state.list(Kind::HorizontalPodAutoscaler, None).collect();
+    autoscalers.sort_by_key(|autoscaler| autoscaler.meta().created);
+    let mut before = std::mem::take(&mut memory.0);
+    let (mut writes, mut scaled_by) = (Vec::new(), BTreeMap::new());
+    for autoscaler in autoscalers {
+        let mut decision = Decision::new(state, autoscaler, stamper);
+        if let Some(target) = decision.target() {
+            let (name, uid) = (&autoscaler.key().name, &autoscaler.meta().uid);
+            let first = *scaled_by.entry(target.object.key()).or_insert(name);
+            if first != name {
+                decision.yield_to(first);
+            } else if target.replicas == 0 {
+                decision.at_zero(&target, &figures.traffic);
+            } else {
+                let known = before
+                    .remove(uid)
+                    .filter(|known| known.target == target.object.meta().uid);
+                let mut history =
+                    known.unwrap_or_else(|| decision.new_history(&target, figures.clock));
+                decision.running(&target, figures, &mut history);
+                memory.0.insert(uid.clone(), history);
+            }
+        }
+        writes.extend(decision.writes());
+    }
+    writes
+}
+
+/// Starts the targets at zero for which gateways hold requests. This needs no measurement, so it need not wait.
+pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Write> {
+    let held = traffic.0.iter().filter(|(_, traffic)| traffic.is_held);
+    let namespaces: BTreeSet<_> = held
+        .filter_map(|(service, _)| service.split('/').next())
+        .collect();
+    let mut writes = Vec::new();
+    for namespace in namespaces {
+        for autoscaler in state.list(Kind::HorizontalPodAutoscaler, Some(namespace)) {
+            let mut decision = Decision::new(state, autoscaler, stamper);
+            if decision.is_asleep()
+                && let Some(target) = decision.target().filter(|target| target.replicas == 0)
+            {
+                decision.at_zero(&target, traffic);
+                writes.extend(decision.writes());
+            }
+        }
+    }
+    writes
+}
+
+/// The Services that the metrics of an autoscaler name.
+fn services(autoscaler: &Value) -> impl Iterator<Item = String> {
+    let metrics = items(autoscaler, "/spec/metrics").iter();
+    metrics.filter_map(|metric| Some(metric::service(autoscaler, metric.get("object")?)))
+}
+
+fn zero_after(autoscaler: &Value) -> Option<Duration> {
+    duration::parse(annotation(autoscaler, ZERO_AFTER)).ok()
+}

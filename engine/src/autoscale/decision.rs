@@ -1,0 +1,340 @@
+//! One decision of one autoscaler: the new count, and the conditions and Events that explain it.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::json::{int, items, text};
+use skiff_api::usage::Traffics;
+use skiff_api::{Millis, Object};
+
+use super::behavior::{Behavior, History, WARM_UP};
+use super::metric::Inputs;
+use super::target::Target;
+use super::{Figures, Why, services, zero_after};
+use crate::event::{self, Note, Severity};
+use crate::plan::condition::{self, Condition};
+use crate::{Draft, Stamper, State, Write};
+
+const ABLE: &str = "AbleToScale";
+const ACTIVE: &str = "ScalingActive";
+const LIMITED: &str = "ScalingLimited";
+/// True if the autoscaler has removed the last pod. A target that a user has scaled to zero stays there.
+const ASLEEP: &str = "ScaledToZero";
+
+/// New figures alone are written to the log no more often than this.
+const FIGURES_EVERY: Duration = Duration::from_secs(14);
+
+/// A decision that is being made.
+pub(super) struct Decision<'a, 's> {
+    state: &'a State,
+    autoscaler: &'a Object,
+    stamper: &'s mut Stamper,
+    /// The autoscaler as it is stored.
+    value: Value,
+    /// Its new status.
+    status: Value,
+    scaling: Option<Write>,
+    events: Vec<Write>,
+}
+
+impl<'a, 's> Decision<'a, 's> {
+    pub(super) fn new(state: &'a State, autoscaler: &'a Object, stamper: &'s mut Stamper) -> Self {
+        let value = autoscaler.to_value();
+        let mut status = value["status"].clone();
+        status["observedGeneration"] = autoscaler.meta().generation.into();
+        Self {
+            state,
+            autoscaler,
+            stamper,
+            value,
+            status,
+            scaling: None,
+            events: Vec::new(),
+        }
+    }
+
+    pub(super) fn target(&mut self) -> Option<Target<'a>> {
+        let target = Target::find(self.state, &self.value)
+            .map_err(|why| self.fail(ABLE, &why))
+            .ok()?;
+        self.status["currentReplicas"] = target.replicas.into();
+        self.status["desiredReplicas"] = target.replicas.into();
+        self.say(ABLE, true, "ReadyForNewScale", "the target can be scaled");
+        Some(target)
+    }
+
+    pub(super) fn new_history(&self, target: &Target<'_>, clock: Duration) -> History {
+        let scaled = Millis::parse(text(&self.status, "/lastScaleTime"));
+        History {
+            target: target.object.meta().uid.clone(),
+            began: clock,
+            needed: clock,
+            scaled_before: scaled.map(|at| self.stamper.at().since(at)),
+            ..History::default()
+        }
+    }
+
+    pub(super) fn is_asleep(&self) -> bool {
+        condition::find(&self.status, ASLEEP).is_some_and(|asleep| asleep["status"] == "True")
+    }
+
+    pub(super) fn yield_to(&mut self, other: &str) {
+        self.fail(
+            ACTIVE,
+            &(
+                "AmbiguousSelector",
+                format!("the autoscaler {other} scales the same target"),
+            ),
+        );
+    }
+
+    /// Decides for a target without replicas.
+    pub(super) fn at_zero(&mut self, target: &Target<'_>, traffic: &Traffics) {
+        if !self.is_asleep() {
+            return self.say(
+                ACTIVE,
+                false,
+                "ScalingDisabled",
+                "the target was scaled to zero by hand",
+            );
+        }
+        let is_held = |service| {
+            traffic
+                .0
+                .get::<String>(&service)
+                .is_some_and(|traffic| traffic.is_held)
+        };
+        let why = match zero_after(&self.value) {
+            None => "scaling to zero was switched off",
+            Some(_) if services(&self.value).any(is_held) => "a request waits",
+            Some(_) => return,
+        };
+        if self.scale(target, self.bounds().0, why) {
+            condition::remove(&mut self.status, ASLEEP);
+        }
+    }
+
+    /// Decides for a target with replicas.
+    pub(super) fn running(
+        &mut self,
+        target: &Target<'a>,
+        figures: &Figures,
+        history: &mut History,
+    ) {
+        condition::remove(&mut self.status, ASLEEP);
+        let ((min, max), replicas, now) = (self.bounds(), target.replicas, figures.clock);
+        if !(min..=max).contains(&replicas) {
+            self.scale(
+                target,
+                replicas.clamp(min, max),
+                "outside of minReplicas and maxReplicas",
+            );
+            return;
+        }
+        let pods = match target.pods(self.state) {
+            Ok(pods) => pods,
+            Err(why) => return self.fail(ACTIVE, &why),
+        };
+        let behavior = Behavior::of(&self.value);
+        let inputs = Inputs {
+            autoscaler: &self.value.clone(),
+            pods: &pods,
+            figures,
+            baseline: behavior.baseline(replicas),
+            now: self.stamper.at(),
+        };
+        let (found, current) = self.recommend(&inputs);
+        let (recommended, metric) = found.unwrap_or((replicas, String::new()));
+        let desired = self.damp(&behavior, history, now, replicas, recommended);
+        let is_needed = recommended > min || inputs.ready_pods() == 0 || !behavior.may_scale_down();
+        if self.is_idle(figures, history, is_needed) {
+            if self.scale(target, 0, "no requests") {
+                self.say(
+                    ASLEEP,
+                    true,
+                    "NoRequests",
+                    "the next request through a gateway starts the pods",
+                );
+            }
+        } else if desired > replicas {
+            self.scale(target, desired, &format!("{metric} above target"));
+        } else if desired < replicas {
+            self.scale(target, desired, "All metrics below target");
+        }
+        if self.status != self.value["status"] || now >= history.figures_due {
+            self.status["currentMetrics"] = current;
+            history.figures_due = now.saturating_add(FIGURES_EVERY);
+        }
+    }
+
+    /// The highest recommendation with its metric's name, and `currentMetrics`. An unknown metric forbids scaling down.
+    fn recommend(&mut self, inputs: &Inputs<'_>) -> (Option<(i64, String)>, Value) {
+        let (mut highest, mut failure, mut current) = (None, None, Vec::new());
+        for metric in items(inputs.autoscaler, "/spec/metrics") {
+            match inputs.recommend(metric) {
+                Ok(found) => {
+                    highest = highest.max(Some((found.replicas, found.name)));
+                    current.push(found.status);
+                }
+                Err(why) => {
+                    failure.get_or_insert(why);
+                    current.push(json!({"type": ""}));
+                }
+            }
+        }
+        let highest =
+            highest.filter(|(count, _)| failure.is_none() || *count > inputs.baseline.replicas);
+        if let Some((_, name)) = &highest {
+            self.say(
+                ACTIVE,
+                true,
+                "ValidMetricFound",
+                &format!("the replica count follows {name}"),
+            );
+        } else if let Some(why) = failure {
+            self.fail(ACTIVE, &why);
+        }
+        (highest, current.into())
+    }
+
+    /// Applies windows, bounds and policies to a recommendation.
+    fn damp(
+        &mut self,
+        behavior: &Behavior,
+        history: &mut History,
+        now: Duration,
+        replicas: i64,
+        recommended: i64,
+    ) -> i64 {
+        let stable = behavior.stabilize(history, now, replicas, recommended);
+        match stable.cmp(&recommended) {
+            Ordering::Greater => self.say(
+                ABLE,
+                true,
+                "ScaleDownStabilized",
+                "recent recommendations were higher",
+            ),
+            Ordering::Less => self.say(
+                ABLE,
+                true,
+                "ScaleUpStabilized",
+                "recent recommendations were lower",
+            ),
+            Ordering::Equal => {}
+        }
+        let (min, max) = self.bounds();
+        let bounded = stable.clamp(min, max);
+        let desired = behavior.limit(history, now, replicas, bounded);
+        let (reason, message) = match (desired.cmp(&bounded), bounded.cmp(&stable)) {
+            (Ordering::Less, _) => ("ScaleUpLimit", "behavior.scaleUp allows no more pods now"),
+            (Ordering::Greater, _) => (
+                "ScaleDownLimit",
+                "behavior.scaleDown keeps more pods for now",
+            ),
+            (_, Ordering::Less) => (
+                "TooManyReplicas",
+                "the metrics ask for more than maxReplicas",
+            ),
+            (_, Ordering::Greater) => (
+                "TooFewReplicas",
+                "the metrics ask for less than minReplicas",
+            ),
+            (_, Ordering::Equal) => ("DesiredWithinRange", "no bound or policy limits the count"),
+        };
+        self.say(LIMITED, desired != stable, reason, message);
+        desired
+    }
+
+    /// Whether the target is to go to zero. A Service on which no gateway reports counts as busy.
+    fn is_idle(&self, figures: &Figures, history: &mut History, is_needed: bool) -> bool {
+        let idle = |service| {
+            figures
+                .traffic
+                .0
+                .get::<String>(&service)
+                .map_or(0, |traffic| traffic.idle_millis)
+        };
+        let idle = services(&self.value).map(idle).min().filter(|_| !is_needed);
+        let since = |time| figures.clock.saturating_sub(time);
+        history.needed = history
+            .needed
+            .max(since(Duration::from_millis(idle.unwrap_or(0))));
+        zero_after(&self.value)
+            .is_some_and(|after| since(history.needed) >= after && since(history.began) >= WARM_UP)
+    }
+
+    fn bounds(&self) -> (i64, i64) {
+        let min = int(&self.value, "/spec/minReplicas");
+        (min, int(&self.value, "/spec/maxReplicas").max(min))
+    }
+
+    /// Returns whether the target admits the count.
+    fn scale(&mut self, target: &Target<'_>, replicas: i64, why: &str) -> bool {
+        self.status["desiredReplicas"] = replicas.into();
+        match target.scale(self.state, replicas, self.stamper) {
+            Ok(write) => {
+                self.status["lastScaleTime"] = self.stamper.at().rfc3339().into();
+                let message = format!("New size: {replicas}; reason: {why}");
+                self.say(ABLE, true, "SucceededRescale", &message);
+                self.note(Severity::Normal, "SuccessfulRescale", &message);
+                self.scaling = Some(write);
+            }
+            Err(why) => self.fail(ABLE, &why),
+        }
+        self.scaling.is_some()
+    }
+
+    /// Sets a condition. Only the last call for a type counts.
+    fn say(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
+        let stored = condition::find(&self.value["status"], kind);
+        if let Some((entry, stored)) = condition::find_mut(&mut self.status, kind).zip(stored) {
+            entry.clone_from(stored);
+        }
+        let status = if holds { "True" } else { "False" };
+        condition::set(
+            &mut self.status,
+            &Condition {
+                kind,
+                status,
+                reason,
+                message,
+            },
+            self.stamper.at(),
+        );
+    }
+
+    /// Makes a condition false, with an Event if the reason is new.
+    fn fail(&mut self, kind: &str, (reason, message): &Why) {
+        if condition::find(&self.value["status"], kind)
+            .is_none_or(|stored| stored["reason"] != *reason)
+        {
+            self.note(Severity::Warning, reason, message);
+        }
+        self.say(kind, false, reason, message);
+    }
+
+    fn note(&mut self, severity: Severity, reason: &str, message: &str) {
+        let note = Note {
+            about: self.autoscaler,
+            severity,
+            reason,
+            message,
+            source: "horizontal-pod-autoscaler",
+        };
+        self.events
+            .push(event::record(self.state, &note, self.stamper));
+    }
+
+    /// Count, status and Events as one group: a target is never at zero without [`ASLEEP`].
+    pub(super) fn writes(self) -> Option<Write> {
+        let status = Draft::of(self.autoscaler)
+            .with("status", self.status)
+            .write();
+        self.scaling
+            .into_iter()
+            .chain(status)
+            .chain(self.events)
+            .reduce(Write::and)
+    }
+}

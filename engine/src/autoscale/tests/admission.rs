@@ -1,0 +1,68 @@
+//! Which autoscalers are admitted, and what `autoscaling/v1` shows of them.
+
+use serde_json::json;
+use skiff_api::Resource;
+use skiff_api::autoscaler::{V2_FIELDS, utilization};
+use skiff_api::usage::{REQUESTS, ZERO_AFTER};
+
+use super::{admitted, cpu, of_service};
+
+#[test]
+fn what_cannot_be_done_is_refused() {
+    let metric = |one| json!({"metrics": [one]});
+    let down = |rules| json!({"behavior": {"scaleDown": rules}});
+    for (spec, words) in [
+        (json!({"minReplicas": 0}), ZERO_AFTER),
+        (json!({"minReplicas": 11}), "spec.maxReplicas: Invalid"),
+        (
+            metric(json!({"type": "External"})),
+            "type: Unsupported value",
+        ),
+        (
+            metric(json!({"type": "Resource"})),
+            "target: Required value",
+        ),
+        (metric(utilization("gpu", &json!(5))), r#""cpu", "memory""#),
+        (metric(cpu(0)), "must be greater than 0"),
+        (metric(of_service("queue", "1")), REQUESTS),
+        (down(json!({"policies": []})), "at least one"),
+        (down(json!({"tolerance": "-1"})), "tolerance: Invalid"),
+        (
+            down(json!({"stabilizationWindowSeconds": -1})),
+            "0 and 3600",
+        ),
+    ] {
+        let message = admitted(spec, &json!({})).unwrap_err().message;
+        assert!(message.contains(words), "{message}");
+    }
+    for (name, text, words) in [
+        (ZERO_AFTER, "soon", "a time like"),
+        (ZERO_AFTER, "5m", "needs a metric"),
+        (V2_FIELDS, "{", "Forbidden"),
+    ] {
+        let message = admitted(json!({}), &json!({name: text}))
+            .unwrap_err()
+            .message;
+        assert!(message.contains(words), "{message}");
+    }
+}
+
+#[test]
+fn an_update_through_v1_loses_nothing() {
+    let (v1, requests) = (Resource::AUTOSCALERS_V1, of_service(REQUESTS, "5"));
+    for (spec, percent) in [
+        (json!({}), json!(80)),
+        (json!({"metrics": [requests]}), json!(null)),
+        (
+            json!({"metrics": [requests, cpu(7)], "behavior": {}}),
+            json!(7),
+        ),
+    ] {
+        let stored = admitted(spec, &json!({"a": "b"})).unwrap();
+        let mut value = v1.read(&stored);
+        assert_eq!(value["spec"]["targetCPUUtilizationPercentage"], percent);
+        assert!(v1.schema().conform(&mut value.clone()).unwrap().is_empty());
+        v1.convert(&mut value, &v1.internal());
+        assert_eq!(value, stored.to_value());
+    }
+}

@@ -1,0 +1,203 @@
+//! What the gateway does for a backend with an autoscaler: it counts requests, and holds them while no pod is ready.
+//! Any other backend pays one atomic load for each request.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use skiff_api::usage::{Duty, Traffic};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, timeout};
+
+use super::Trouble;
+
+/// Requests that are held for one backend. All of them reach the first pod at once.
+const HELD_MAX: usize = 256;
+/// How long a request is held. Most clients have given up by then.
+const HOLD_MAX: Duration = Duration::from_secs(60);
+/// The time that the reported rates cover.
+const WINDOW: Duration = Duration::from_secs(11);
+
+/// The demand for one backend.
+#[derive(Debug)]
+pub(crate) struct Demand {
+    counts: AtomicBool,
+    holds: AtomicBool,
+    /// Whether a pod is ready. A pod that is ending does not count.
+    ready: watch::Sender<bool>,
+    places: Semaphore,
+    requests: AtomicU64,
+    answers: AtomicU64,
+    latency_micros: AtomicU64,
+    recent: Mutex<Recent>,
+}
+
+#[derive(Debug, Default)]
+struct Recent {
+    /// The three counters at the last reports, oldest first.
+    samples: VecDeque<(Instant, [u64; 3])>,
+    idle_since: Option<Instant>,
+}
+
+/// Counts the latency of a request when it is dropped, also if the client has given up.
+pub(crate) struct Stopwatch<'a>(&'a Demand, Instant);
+
+impl Drop for Stopwatch<'_> {
+    fn drop(&mut self) {
+        let micros = self.1.elapsed().as_micros().try_into().unwrap_or(0);
+        self.0.latency_micros.fetch_add(micros, Relaxed);
+        self.0.answers.fetch_add(1, Relaxed);
+    }
+}
+
+impl Demand {
+    pub(super) fn new() -> Self {
+        Self {
+            counts: false.into(),
+            holds: false.into(),
+            ready: watch::Sender::new(false),
+            places: Semaphore::new(HELD_MAX),
+            requests: 0.into(),
+            answers: 0.into(),
+            latency_micros: 0.into(),
+            recent: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn set_duty(&self, duty: Option<Duty>) {
+        self.holds.store(duty == Some(Duty::Hold), Relaxed);
+        if self.counts.swap(duty.is_some(), Relaxed) != duty.is_some() {
+            *self.recent() = Recent::default();
+        }
+    }
+
+    pub(super) fn set_ready(&self, is_ready: bool) {
+        self.ready.send_replace(is_ready);
+    }
+
+    /// Counts a request, and returns when it can go on. `urgent` is told when the first request is held.
+    pub(crate) async fn admit(&self, urgent: &Notify) -> Result<Option<Stopwatch<'_>>, Trouble> {
+        if !self.counts.load(Relaxed) {
+            return Ok(None);
+        }
+        self.requests.fetch_add(1, Relaxed);
+        if self.holds.load(Relaxed) && !*self.ready.borrow() {
+            Box::pin(self.hold(urgent)).await?;
+        }
+        Ok(Some(Stopwatch(self, Instant::now())))
+    }
+
+    async fn hold(&self, urgent: &Notify) -> Result<(), Trouble> {
+        let is_first = !self.is_held();
+        let _place = self
+            .places
+            .try_acquire()
+            .map_err(|_| Trouble::TooManyHeld)?;
+        if is_first {
+            urgent.notify_one();
+        }
+        let mut ready = self.ready.subscribe();
+        let waited = timeout(HOLD_MAX, ready.wait_for(|ready| *ready)).await;
+        waited.map(drop).map_err(|_| Trouble::NoEndpoints)
+    }
+
+    fn is_held(&self) -> bool {
+        self.places.available_permits() < HELD_MAX
+    }
+
+    /// Takes a sample for a report. `is_busy` says whether a request is open at a pod.
+    pub(super) fn traffic(&self, is_busy: impl Fn() -> bool) -> Option<Traffic> {
+        let mut recent = self.counts.load(Relaxed).then(|| self.recent())?;
+        let (now, is_held) = (Instant::now(), self.is_held());
+        let counted = [&self.requests, &self.answers, &self.latency_micros]
+            .map(|counter| counter.load(Relaxed));
+        let is_same = recent
+            .samples
+            .back()
+            .is_some_and(|(_, last)| *last == counted);
+        if !is_same || is_held || is_busy() || !self.holds.load(Relaxed) {
+            recent.idle_since = None;
+        }
+        let idle = now - *recent.idle_since.get_or_insert(now);
+        recent.samples.retain(|(at, _)| now - *at < WINDOW);
+        recent.samples.push_back((now, counted));
+        let (began, first) = *recent.samples.front()?;
+        let millis = (now - began).as_millis().max(1000);
+        let rate = |last: u64, first| {
+            (u128::from(last.wrapping_sub(first)) * 1_000_000 / millis)
+                .try_into()
+                .unwrap_or(u64::MAX)
+        };
+        Some(Traffic {
+            requests: rate(counted[0], first[0]),
+            answers: rate(counted[1], first[1]),
+            latency_micros: rate(counted[2], first[2]),
+            idle_millis: idle.as_millis().try_into().unwrap_or(u64::MAX),
+            is_held,
+        })
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::sleep;
+
+    use super::*;
+
+    fn holding() -> (Demand, Notify) {
+        let demand = Demand::new();
+        demand.set_duty(Some(Duty::Hold));
+        (demand, Notify::new())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_are_held_within_bounds_until_a_pod_is_ready() {
+        let (demand, urgent) = holding();
+        let ask = || async { demand.admit(&urgent).await.err() };
+        let start = async {
+            urgent.notified().await;
+            sleep(HOLD_MAX / 2).await;
+            assert!(demand.traffic(|| false).unwrap().is_held);
+            demand.set_ready(true);
+        };
+        let (all, ()) = tokio::join!(join_all((0..=HELD_MAX).map(|_| ask())), start);
+        assert_eq!(
+            Vec::from_iter(all.into_iter().flatten()),
+            [Trouble::TooManyHeld]
+        );
+        assert_eq!(demand.traffic(|| false).unwrap().latency_micros, 0);
+        demand.set_ready(false);
+        assert_eq!(ask().await, Some(Trouble::NoEndpoints));
+        demand.set_duty(Some(Duty::Count));
+        assert_eq!(ask().await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rates_cover_the_window_and_an_open_request_is_not_idle() {
+        let (demand, urgent) = holding();
+        let report = |is_busy| {
+            let of = demand.traffic(|| is_busy).unwrap();
+            (
+                of.requests,
+                of.latency_micros.checked_div(of.answers),
+                of.idle_millis,
+            )
+        };
+        demand.set_ready(true);
+        assert_eq!(report(false), (0, None, 0));
+        let request = demand.admit(&urgent).await;
+        sleep(Duration::from_secs(2)).await;
+        drop(request);
+        assert_eq!(report(false), (500, Some(2_000_000), 0));
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(report(false), (0, None, 10_000));
+        assert_eq!(report(true), (0, None, 0));
+    }
+}

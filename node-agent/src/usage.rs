@@ -1,0 +1,134 @@
+//! Measures what the node and its containers use, only when a server asks.
+//!
+//! The kernel counts processor time, so a rate takes two samples. The samples of recent requests are kept for that.
+
+pub(crate) mod kernel;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::Millis;
+use skiff_api::usage::{NodeUsage, Usage};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::runtime::{ContainerId, ContainerState, Runtime};
+use crate::sight::{Sight, Sights, is_running};
+
+/// The least time between two samples, however often servers ask. A first request waits so long.
+const GAP: Duration = Duration::from_millis(500);
+/// The time that a rate covers if servers ask often enough.
+const WINDOW: Duration = Duration::from_secs(10);
+/// An older sample says too little about the present.
+const AGE_MAX: Duration = Duration::from_secs(70);
+
+/// What the kernel has counted of a machine or a container.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Counters {
+    /// Processor time since the start.
+    pub cpu_nanos: u64,
+    /// The working set.
+    pub memory_bytes: u64,
+}
+
+/// The recent samples, oldest first.
+#[derive(Debug, Default)]
+pub struct Meter(Mutex<VecDeque<Sample>>);
+
+#[derive(Debug)]
+struct Sample {
+    at: Instant,
+    node: Option<Counters>,
+    containers: BTreeMap<ContainerId, Counters>,
+}
+
+impl Meter {
+    /// Measures. There is no answer only while the process ends.
+    pub(crate) async fn measure(
+        &self,
+        runtime: &Arc<dyn Runtime>,
+        sights: &Arc<Sights>,
+    ) -> Option<NodeUsage> {
+        let mut samples = self.0.lock().await;
+        samples.retain(|sample| sample.at.elapsed() < AGE_MAX);
+        let mut is_fresh = samples.back().is_some_and(|last| last.at.elapsed() < GAP);
+        while samples.len() < 2 || !is_fresh {
+            if let Some(last) = samples.back() {
+                tokio::time::sleep_until(last.at + GAP).await;
+            }
+            let (runtime, sights) = (Arc::clone(runtime), Arc::clone(sights));
+            samples.push_back(
+                tokio::task::spawn_blocking(move || sample(&*runtime, &sights))
+                    .await
+                    .ok()?,
+            );
+            is_fresh = true;
+        }
+        while samples.len() > 2 && samples.get(1)?.at.elapsed() >= WINDOW {
+            samples.pop_front();
+        }
+        Some(between(
+            samples.front()?,
+            samples.back()?,
+            sights,
+            jiff::Timestamp::now().into(),
+        ))
+    }
+}
+
+fn sample(runtime: &dyn Runtime, sights: &Sights) -> Sample {
+    let running = sights
+        .values()
+        .flat_map(Sight::all)
+        .filter(|one| is_running(one));
+    Sample {
+        at: Instant::now(),
+        node: kernel::machine(),
+        containers: running
+            .filter_map(|one| Some((one.id.clone(), runtime.counters(&one.id)?)))
+            .collect(),
+    }
+}
+
+/// The usage between two samples. A container that only the second sample has is measured from its start.
+fn between(first: &Sample, last: &Sample, sights: &Sights, now: Millis) -> NodeUsage {
+    let window = last.at.duration_since(first.at);
+    let mut found = NodeUsage {
+        window_millis: window.as_millis().try_into().unwrap_or(u32::MAX),
+        node: first
+            .node
+            .zip(last.node)
+            .map(|(first, last)| last.since(first.cpu_nanos, window)),
+        pods: BTreeMap::new(),
+    };
+    for one in sights.values().flat_map(Sight::all) {
+        if let (Some(counters), ContainerState::Running { started_at }) =
+            (last.containers.get(&one.id), &one.state)
+        {
+            let usage = match first.containers.get(&one.id) {
+                Some(first) => counters.since(first.cpu_nanos, window),
+                None => counters.since(0, now.since(*started_at)),
+            };
+            let pod = found
+                .pods
+                .entry(one.container.pod.uid.to_string())
+                .or_default();
+            pod.insert(one.container.name.to_string(), usage);
+        }
+    }
+    found
+}
+
+impl Counters {
+    fn since(self, cpu_nanos: u64, time: Duration) -> Usage {
+        let spent = u128::from(self.cpu_nanos.saturating_sub(cpu_nanos));
+        Usage {
+            cpu_nanocores: (spent * 1_000_000_000 / time.max(GAP).as_nanos())
+                .try_into()
+                .unwrap_or(u64::MAX),
+            cpu_total_nanos: self.cpu_nanos,
+            memory_bytes: self.memory_bytes,
+        }
+    }
+}
