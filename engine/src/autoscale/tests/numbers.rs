@@ -107,7 +107,8 @@ proptest! {
         let rules = rules(10 * passes, "Min", pods);
         let counts = [vec![10, 10], course(&json!({"scaleUp": rules, "scaleDown": rules}), &wishes)].concat();
         for (pass, of) in counts.windows(3).enumerate() {
-            prop_assert!((of[2] - of[0]).abs() <= pods);
+            // A step ends within the policy, counted from the start of its period.
+            prop_assert!((of[2] - of[1]).signum() * (of[2] - of[0]) <= pods);
             for wish in wishes[..=pass].iter().rev().take(passes) {
                 prop_assert!((of[1].min(*wish)..=of[1].max(*wish)).contains(&of[2]));
             }
