@@ -26,6 +26,7 @@ use crate::nodes::Nodes;
 use crate::pki::Pki;
 use crate::webhooks::Webhooks;
 
+mod autoscaling;
 mod canary;
 mod fencing;
 mod health;
@@ -131,6 +132,7 @@ fn start(
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
         Box::pin(canary::run(store.clone(), heard.canaries.clone())),
         Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
+        Box::pin(autoscaling::run(store.clone(), heard.clone())),
         Box::pin(acme::run(store.clone(), heard.gateways.clone())),
     ];
     let chores = crate::volumes::chores::run(store.clone(), heard.nodes.clone());

@@ -25,6 +25,7 @@ mod attention;
 mod lease;
 mod link;
 mod requests;
+mod usage;
 
 pub use attention::{Attention, PACE as ATTENTION_PACE};
 use link::{Incoming, Link};

@@ -3,6 +3,7 @@
 
 mod address;
 mod age;
+mod autoscaler;
 mod balancer;
 mod budget;
 mod column;
@@ -149,6 +150,7 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
         Kind::PersistentVolume => &volume::RULES,
         Kind::PersistentVolumeClaim => &volume_claim::RULES,
         Kind::StorageClass => &storage_class::RULES,
+        Kind::HorizontalPodAutoscaler => &autoscaler::RULES,
         Kind::Role | Kind::ClusterRole => &role::RULES,
         Kind::RoleBinding | Kind::ClusterRoleBinding => &role_binding::RULES,
         Kind::CertificateSigningRequest => &signing_request::RULES,

@@ -7,6 +7,7 @@
 
 pub mod admit;
 mod apply;
+pub mod autoscale;
 pub mod budget;
 pub mod canary;
 mod command;
@@ -33,6 +34,7 @@ pub mod service_account;
 mod share;
 mod stamp;
 mod state;
+pub mod usage;
 pub mod volume;
 pub mod webhook;
 

@@ -101,6 +101,7 @@ impl Agent {
         let news = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
             fence: Arc::clone(&self.fence),
+            meter: Default::default(),
             agent_id: self.process.clone(),
             identity: self.identity.clone(),
             heartbeat: self.config.heartbeat,
