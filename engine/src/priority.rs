@@ -79,7 +79,6 @@ pub(crate) fn global_default(state: &State) -> Option<Value> {
 }
 
 /// The priority that a new pod gets; 0 if its class does not exist. `pod` may be a template.
-#[cfg_attr(not(test), expect(dead_code, reason = "for queues of jobs"))]
 pub(crate) fn of(state: &State, pod: &Value) -> i64 {
     Class::of(state, pod).map_or(0, |class| class.value)
 }
