@@ -90,7 +90,7 @@ impl Inputs<'_> {
         let service = service(self.autoscaler, source);
         let Some(traffic) = self.figures.traffic.0.get(&service) else {
             return Err(format!(
-                "no gateway reports on Service {service}; an Ingress has to lead to it"
+                "no gateway reports on Service {service} yet; an Ingress has to lead to it"
             ));
         };
         let (field, load, shown) = if source["metric"]["name"] == REQUESTS {
