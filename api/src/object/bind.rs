@@ -37,7 +37,6 @@ impl Object {
             key: self.key().clone(),
             meta: self.meta().clone(),
             view: View::Pod(view),
-            // A copy has the exact size, whatever the allocator does with a shrunk buffer.
             body: serde_json::to_vec(&pod).ok()?.as_slice().into(),
             // Keys are sorted, so nothing before `spec` has moved.
             json: self.data.json,
