@@ -99,7 +99,10 @@ impl Dockerd {
         self.process.terminate(UP_MAX);
     }
 
-    /// From its next start on, its containers outlive it.
+    /// Kills it. Its containers run on until it starts again.
+pub fn crash(&mut self) { self.process.kill(); }
+
+/// From its next start on, its containers outlive it.
     ///
     /// # Panics
     /// If its configuration cannot be written.

@@ -121,7 +121,10 @@ impl World {
         self.engines[node].engine()
     }
 
-    /// The hosts.
+    /// The Engine's process on a node.
+pub fn dockerd(&mut self, node: usize) -> &mut Dockerd { &mut self.engines[node] }
+
+/// The hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         self.cluster.hosts()

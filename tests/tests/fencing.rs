@@ -1,0 +1,118 @@
+//! A StatefulSet leaves a node that has failed, and never runs twice: by both Engines' time stamps, and by
+//! the file that its pods write to. `SKIFF_FENCING_ROUNDS=20` repeats each fault; the times are printed.
+
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use skiff_tests::cluster::{PODS_MAX, condition, summary, text};
+use skiff_tests::hosts::Hosts;
+use skiff_tests::world::World;
+use skiff_tests::{given, wait};
+
+const WRITER: &str = "read me </proc/sys/kernel/random/uuid; while echo $me >>/data/log; do sleep 0.1; done";
+/// Longer than a lease and the leader's margin.
+const UPGRADE: Duration = Duration::from_secs(9);
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Cable,
+    Freeze,
+    Power,
+    Engine,
+}
+
+#[test]
+fn a_fenced_pod_has_ended_before_its_successor_starts() {
+    let mut world = World::new(Hosts::new(3), 3, &[]);
+    let shared = world.cluster.folder().join("shared");
+    // The server's host never fails.
+    world.cluster.skiff("cordon n0").ok();
+    world.cluster.skiff("delete pods --all --wait=false").ok();
+    let mut set = given::deployment("db", 1, WRITER);
+    set["kind"] = "StatefulSet".into();
+    let spec = &mut set["spec"]["template"]["spec"];
+    spec["volumes"] = json!([{"name": "data", "hostPath": {"path": shared, "type": "DirectoryOrCreate"}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
+    let (api, apps) = (world.cluster.api(), "/apis/apps/v1/namespaces/default");
+    api.create(&format!("{apps}/statefulsets"), &set);
+
+    an_upgrade_of_the_agent_stops_nothing(&mut world);
+    let rounds = std::env::var("SKIFF_FENCING_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
+    for _ in 0..rounds {
+        for fault in [Fault::Freeze, Fault::Cable, Fault::Power, Fault::Engine] {
+            survive(&mut world, fault);
+        }
+    }
+    let log = std::fs::read_to_string(shared.join("log")).unwrap();
+    let mut turns: Vec<&str> = log.lines().collect();
+    turns.dedup();
+    let writers: std::collections::BTreeSet<_> = turns.iter().collect();
+    assert_eq!(turns.len(), writers.len(), "two have written at once");
+    assert!(turns.len() > 4 * rounds);
+}
+
+/// The node and the container of a pod.
+fn place(pod: &Value) -> (usize, String) {
+    let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
+    let node = text(&pod["spec"]["nodeName"]).trim_start_matches('n').parse().expect("a node's number");
+    (node, id.trim_start_matches("docker://").to_owned())
+}
+
+fn database(world: &World) -> (usize, String) {
+    place(&world.cluster.wait_for_pods("default", "app=db", 1)[0])
+}
+
+fn start_agent(world: &mut World, node: usize) {
+    let engine = world.engine(node);
+    world.cluster.add_agent_on(node, &format!("n{node}"), &engine, &[]);
+}
+
+fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
+    let (node, container) = database(world);
+    world.cluster.agent(&format!("n{node}")).terminate(UPGRADE);
+    wait::pause(UPGRADE);
+    start_agent(world, node);
+    world.cluster.wait_for_nodes(3);
+    assert_eq!(world.engine(node).inspect(&container, "{{.State.Running}}"), "true");
+    assert_eq!(database(world), (node, container));
+}
+
+fn survive(world: &mut World, fault: Fault) {
+    let (node, old) = database(world);
+    let (name, engine, began) = (format!("n{node}"), world.engine(node), Instant::now());
+    match fault {
+        Fault::Cable => world.hosts().plug(node, "down"),
+        Fault::Freeze => world.cluster.agent(&name).freeze(),
+        Fault::Power => {
+            world.hosts().plug(node, "down");
+            world.cluster.agent(&name).kill();
+            engine.kill(&engine.containers(&[], false));
+        }
+        // A service manager starts it again at once.
+        Fault::Engine => {
+            world.dockerd(node).crash();
+            world.dockerd(node).start_again();
+        }
+    }
+    let (other, new) = wait::until("another container serves", PODS_MAX, || {
+        let pods = world.cluster.pods("default", "app=db");
+        let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True");
+        ready.map(place).find(|(_, new)| *new != old).ok_or_else(|| pods.iter().map(summary).collect())
+    });
+    println!("{fault:?}: ready again after {} ms", began.elapsed().as_millis());
+    assert_eq!(engine.inspect(&old, "{{.State.Running}}"), "false", "{fault:?}");
+    let ended = engine.inspect(&old, "{{.State.FinishedAt}}");
+    let started = world.engine(other).inspect(&new, "{{.State.StartedAt}}");
+    assert!(ended < started, "{fault:?}: {ended}, {started}");
+    match fault {
+        Fault::Cable => world.hosts().plug(node, "up"),
+        Fault::Freeze => world.cluster.agent(&name).signal(Signal::CONT),
+        Fault::Power => {
+            world.hosts().plug(node, "up");
+            start_agent(world, node);
+        }
+        Fault::Engine => {}
+    }
+    world.cluster.wait_for_nodes(3);
+}

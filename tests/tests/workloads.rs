@@ -1,0 +1,14 @@
+//! StatefulSets, DaemonSets, Jobs, CronJobs, budgets and quotas on three hosts, with real kubectl: see
+//! `tests/clients/workloads/`.
+
+use skiff_tests::clients::run_table;
+use skiff_tests::hosts::Hosts;
+use skiff_tests::world::World;
+
+#[test]
+fn a_whole_stack_runs_on_three_hosts() {
+    let world = World::new(Hosts::new(3), 3, &[]);
+    let mut rows = run_table(&world.cluster, "kubectl-1.37", "workloads/table.txt");
+    rows.retain(|row| !row.ends_with("| works"));
+    assert!(rows.is_empty(), "{}", rows.join("\n"));
+}
