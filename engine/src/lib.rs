@@ -42,6 +42,6 @@ pub use apply::{Applied, Change, Outcome};
 pub use command::{Command, CorruptCommand, Expect, FORMAT, Group, Write};
 pub use draft::Draft;
 pub use history::{Expired, History, weight};
-pub use references::config_references;
+pub use references::names_config;
 pub use stamp::Stamper;
 pub use state::State;

@@ -174,7 +174,7 @@ fn dependents<'a>(
 }
 
 /// Whether a text is anywhere in an object: a filter that spares parsing most objects.
-fn mentions(object: &Object, text: &str) -> bool {
+pub(crate) fn mentions(object: &Object, text: &str) -> bool {
     std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
 }
 

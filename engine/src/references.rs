@@ -6,8 +6,7 @@ use skiff_api::{Kind, json};
 
 /// The pointers of all fields of a pod or a template that name a ConfigMap or a Secret. Logins for images
 /// are not among them.
-#[must_use]
-pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
+pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     let each =
         |list: String| (0..json::len(pod, &list)).map(move |place| format!("{list}/{place}"));
     let mut found = Vec::new();
@@ -39,4 +38,14 @@ pub fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     }
     found.retain(|(_, pointer)| !json::text(pod, pointer).is_empty());
     found
+}
+
+/// Whether a pod's spec names a ConfigMap or a Secret, for its containers or for its images.
+#[must_use]
+pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
+    let mut logins = json::items(pod, "/spec/imagePullSecrets").iter();
+    config_references(pod)
+        .iter()
+        .any(|(of, at)| *of == kind && json::text(pod, at) == name)
+        || (kind == Kind::Secret && logins.any(|secret| secret["name"] == name))
 }

@@ -16,6 +16,7 @@ use skiff_api::volume::{self, FOLDER};
 use skiff_api::{Key, Kind, Object};
 
 use crate::admit::{entry, fill};
+use crate::plan::mentions;
 use crate::{Draft, Stamper, State, Write};
 
 /// The provisioner of managed volumes: directories below an agent's data directory.
@@ -104,11 +105,6 @@ pub(crate) fn holder<'a>(state: &'a State, volume: &Value) -> Option<&'a Object>
 #[must_use]
 pub fn place(volume: &Value) -> Option<(&str, &str)> {
     volume::node(volume).zip(volume::directory(volume))
-}
-
-/// Whether an object's JSON contains a text. Searching is far cheaper than parsing.
-pub(crate) fn mentions(object: &Object, text: &str) -> bool {
-    std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
 }
 
 /// The claims that a pod names.

@@ -100,9 +100,11 @@ impl Dockerd {
     }
 
     /// Kills it. Its containers run on until it starts again.
-pub fn crash(&mut self) { self.process.kill(); }
+    pub fn crash(&mut self) {
+        self.process.kill();
+    }
 
-/// From its next start on, its containers outlive it.
+    /// From its next start on, its containers outlive it.
     ///
     /// # Panics
     /// If its configuration cannot be written.

@@ -122,9 +122,11 @@ impl World {
     }
 
     /// The Engine's process on a node.
-pub fn dockerd(&mut self, node: usize) -> &mut Dockerd { &mut self.engines[node] }
+    pub fn dockerd(&mut self, node: usize) -> &mut Dockerd {
+        &mut self.engines[node]
+    }
 
-/// The hosts.
+    /// The hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         self.cluster.hosts()

@@ -10,7 +10,8 @@ use skiff_tests::hosts::Hosts;
 use skiff_tests::world::World;
 use skiff_tests::{given, wait};
 
-const WRITER: &str = "read me </proc/sys/kernel/random/uuid; while echo $me >>/data/log; do sleep 0.1; done";
+const WRITER: &str =
+    "read me </proc/sys/kernel/random/uuid; while echo $me >>/data/log; do sleep 0.1; done";
 /// Longer than a lease and the leader's margin.
 const UPGRADE: Duration = Duration::from_secs(9);
 
@@ -32,7 +33,8 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     let mut set = given::deployment("db", 1, WRITER);
     set["kind"] = "StatefulSet".into();
     let spec = &mut set["spec"]["template"]["spec"];
-    spec["volumes"] = json!([{"name": "data", "hostPath": {"path": shared, "type": "DirectoryOrCreate"}}]);
+    spec["volumes"] =
+        json!([{"name": "data", "hostPath": {"path": shared, "type": "DirectoryOrCreate"}}]);
     spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
     let (api, apps) = (world.cluster.api(), "/apis/apps/v1/namespaces/default");
     api.create(&format!("{apps}/statefulsets"), &set);
@@ -55,7 +57,10 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
 /// The node and the container of a pod.
 fn place(pod: &Value) -> (usize, String) {
     let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
-    let node = text(&pod["spec"]["nodeName"]).trim_start_matches('n').parse().expect("a node's number");
+    let node = text(&pod["spec"]["nodeName"])
+        .trim_start_matches('n')
+        .parse()
+        .expect("a node's number");
     (node, id.trim_start_matches("docker://").to_owned())
 }
 
@@ -65,7 +70,9 @@ fn database(world: &World) -> (usize, String) {
 
 fn start_agent(world: &mut World, node: usize) {
     let engine = world.engine(node);
-    world.cluster.add_agent_on(node, &format!("n{node}"), &engine, &[]);
+    world
+        .cluster
+        .add_agent_on(node, &format!("n{node}"), &engine, &[]);
 }
 
 fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
@@ -74,7 +81,10 @@ fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     wait::pause(UPGRADE);
     start_agent(world, node);
     world.cluster.wait_for_nodes(3);
-    assert_eq!(world.engine(node).inspect(&container, "{{.State.Running}}"), "true");
+    assert_eq!(
+        world.engine(node).inspect(&container, "{{.State.Running}}"),
+        "true"
+    );
     assert_eq!(database(world), (node, container));
 }
 
@@ -98,10 +108,20 @@ fn survive(world: &mut World, fault: Fault) {
     let (other, new) = wait::until("another container serves", PODS_MAX, || {
         let pods = world.cluster.pods("default", "app=db");
         let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True");
-        ready.map(place).find(|(_, new)| *new != old).ok_or_else(|| pods.iter().map(summary).collect())
+        ready
+            .map(place)
+            .find(|(_, new)| *new != old)
+            .ok_or_else(|| pods.iter().map(summary).collect())
     });
-    println!("{fault:?}: ready again after {} ms", began.elapsed().as_millis());
-    assert_eq!(engine.inspect(&old, "{{.State.Running}}"), "false", "{fault:?}");
+    println!(
+        "{fault:?}: ready again after {} ms",
+        began.elapsed().as_millis()
+    );
+    assert_eq!(
+        engine.inspect(&old, "{{.State.Running}}"),
+        "false",
+        "{fault:?}"
+    );
     let ended = engine.inspect(&old, "{{.State.FinishedAt}}");
     let started = world.engine(other).inspect(&new, "{{.State.StartedAt}}");
     assert!(ended < started, "{fault:?}: {ended}, {started}");

@@ -244,9 +244,22 @@ pub(crate) const SUITES: &[Suite] = &[
         name: "rollouts",
         needs: &ON_HOSTS,
     },
-    Suite { name: "workloads", needs: &[Need::Skiff, Need::Hosts, Need::Docker, Need::SecondEngine, Need::Busybox, Need::Clients] },
-Suite { name: "fencing", needs: &ON_HOSTS },
-Suite {
+    Suite {
+        name: "workloads",
+        needs: &[
+            Need::Skiff,
+            Need::Hosts,
+            Need::Docker,
+            Need::SecondEngine,
+            Need::Busybox,
+            Need::Clients,
+        ],
+    },
+    Suite {
+        name: "fencing",
+        needs: &ON_HOSTS,
+    },
+    Suite {
         name: "silence",
         needs: &ON_HOSTS,
     },

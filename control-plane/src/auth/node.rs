@@ -4,7 +4,6 @@
 //! A node is a guest. It writes its own Node, which the servers made when it joined, the status of its own pods and events about them; it
 //! reads what its pods' specs name, and what all nodes must know for pods to reach each other.
 
-mod named;
 mod own;
 
 #[cfg(test)]
@@ -144,7 +143,8 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     if (what.kind, name) == (Kind::ConfigMap, ROOT_CA) {
         return pods.next().is_some();
     }
-    let mut for_pods = || pods.any(|pod| named::by(&pod.to_value(), what.kind, name));
+    let mut for_pods =
+        || pods.any(|pod| skiff_engine::names_config(&pod.to_value(), what.kind, name));
     if what.kind == Kind::ConfigMap {
         return (namespace, name) == (CONFIG_NAMESPACE, CONFIG_NAME) || for_pods();
     }

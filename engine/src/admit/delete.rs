@@ -206,7 +206,15 @@ fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
         let own = value
             .get("spec")
             .and_then(|spec| spec.get("terminationGracePeriodSeconds"));
-        own.and_then(Value::as_i64).unwrap_or(GRACE_SECONDS).max(0)
+        // Without any grace its successor could start before its node has confirmed its end.
+        let controller = old
+            .meta()
+            .controller()
+            .and_then(|owner| owner.served_kind());
+        let least = i64::from(pod.fenced || controller == Some(Kind::StatefulSet));
+        own.and_then(Value::as_i64)
+            .unwrap_or(GRACE_SECONDS)
+            .max(least)
     })
 }
 

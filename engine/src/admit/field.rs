@@ -186,6 +186,20 @@ impl Errors {
         );
     }
 
+    /// One of these words must be here.
+    pub(crate) fn one_of(&mut self, at: &At<'_, '_>, words: &[&str]) {
+        if !words.contains(&at.text()) {
+            self.not_supported(at, words);
+        }
+    }
+
+    /// One of these words may be here.
+    pub(crate) fn one_of_if_set(&mut self, at: &At<'_, '_>, words: &[&str]) {
+        if at.exists() {
+            self.one_of(at, words);
+        }
+    }
+
     /// This is none of the words that may stand here.
     pub(crate) fn not_supported(&mut self, at: &At<'_, '_>, words: &[&str]) {
         self.unsupported(at, at.text(), words);

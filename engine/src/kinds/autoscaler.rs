@@ -129,7 +129,7 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
     if field == "containerResource" {
         required(&source.field("container"), errors);
     }
-    one_of(&source.field("name"), &["cpu", "memory"], errors);
+    errors.one_of(&source.field("name"), &["cpu", "memory"]);
     target(
         &source.field("target"),
         &["AverageValue", "Utilization"],
@@ -139,8 +139,8 @@ fn metric(metric: &At<'_, '_>, errors: &mut Errors) {
 
 fn service_metric(source: &At<'_, '_>, errors: &mut Errors) {
     let (service, metric) = (source.field("describedObject"), source.field("metric"));
-    one_of(&service.field("kind"), &["Service"], errors);
-    one_of(&service.field("apiVersion"), &["", "v1"], errors);
+    errors.one_of(&service.field("kind"), &["Service"]);
+    errors.one_of(&service.field("apiVersion"), &["", "v1"]);
     required(&service.field("name"), errors);
     if metric.field("selector").exists() {
         errors.forbidden(
@@ -157,7 +157,7 @@ fn service_metric(source: &At<'_, '_>, errors: &mut Errors) {
 
 /// As in Kubernetes, the amount of a resource counts even if `type` names the other one.
 fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
-    one_of(&target.field("type"), types, errors);
+    errors.one_of(&target.field("type"), types);
     let fields = [
         ("AverageValue", "averageValue"),
         ("Utilization", "averageUtilization"),
@@ -180,11 +180,7 @@ fn rules(rules: &At<'_, '_>, errors: &mut Errors) {
         return;
     }
     between(&rules.field("stabilizationWindowSeconds"), 0..=3600, errors);
-    one_of(
-        &rules.field("selectPolicy"),
-        &["Disabled", "Max", "Min"],
-        errors,
-    );
+    errors.one_of(&rules.field("selectPolicy"), &["Disabled", "Max", "Min"]);
     let tolerance = rules.field("tolerance");
     if tolerance.exists() && quantity::millicores(tolerance.text()).ok() < Some(0) {
         errors.invalid(&tolerance, "must be greater than or equal to 0");
@@ -193,7 +189,7 @@ fn rules(rules: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn policy(policy: &At<'_, '_>, errors: &mut Errors) {
-    one_of(&policy.field("type"), &["Percent", "Pods"], errors);
+    errors.one_of(&policy.field("type"), &["Percent", "Pods"]);
     positive(&policy.field("value"), errors);
     between(&policy.field("periodSeconds"), 1..=1800, errors);
 }
@@ -209,12 +205,6 @@ fn list(at: &At<'_, '_>, check: fn(&At<'_, '_>, &mut Errors), errors: &mut Error
 fn required(at: &At<'_, '_>, errors: &mut Errors) {
     if at.text().is_empty() {
         errors.required(at, "");
-    }
-}
-
-fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if !words.contains(&at.text()) {
-        errors.not_supported(at, words);
     }
 }
 

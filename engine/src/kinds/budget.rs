@@ -46,9 +46,8 @@ fn validate(budget: &At<'_, '_>, errors: &mut Errors) {
         errors.forbidden(&spec, "minAvailable and maxUnavailable cannot be both set");
     }
     pod::selector_problems(&spec.field("selector"), errors);
-    workload::one_of(
+    errors.one_of_if_set(
         &spec.field("unhealthyPodEvictionPolicy"),
         &["AlwaysAllow", "IfHealthyBudget"],
-        errors,
     );
 }

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use skiff_api::json::{at, flag, len, text};
 
 use super::column::{AGE, Column, NAME, or_none};
-use super::workload::{self, each, non_negative, one_of};
+use super::workload::{self, each, non_negative};
 use super::{PLAIN, Rules, age, job};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, metadata};
@@ -71,10 +71,9 @@ fn validate(cron: &At<'_, '_>, errors: &mut Errors) {
     if named.exists() && zone(named.text()).is_none() {
         errors.invalid(&named, &format!("unknown time zone {}", named.text()));
     }
-    one_of(
+    errors.one_of_if_set(
         &spec.field("concurrencyPolicy"),
         &["Allow", "Forbid", "Replace"],
-        errors,
     );
     for name in [
         "startingDeadlineSeconds",

@@ -8,7 +8,7 @@ use skiff_api::json::{at, condition, flag, int, name, text};
 
 use super::column::{AGE, Column, NAME};
 use super::port::each;
-use super::workload::{self, CONTAINERS, IMAGES, SELECTOR, non_negative, one_of};
+use super::workload::{self, CONTAINERS, IMAGES, SELECTOR, non_negative};
 use super::{Rules, Warnings, age, pod};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, map, names};
@@ -157,15 +157,10 @@ pub(super) fn validate_spec(spec: &At<'_, '_>, errors: &mut Errors) {
     ] {
         non_negative(&spec.field(name), errors);
     }
-    one_of(
-        &spec.field("completionMode"),
-        &["NonIndexed", "Indexed"],
-        errors,
-    );
-    one_of(
+    errors.one_of_if_set(&spec.field("completionMode"), &["NonIndexed", "Indexed"]);
+    errors.one_of_if_set(
         &spec.field("podReplacementPolicy"),
         &["Failed", "TerminatingOrFailed"],
-        errors,
     );
     let template = spec.field("template");
     pod::validate_template(&template, errors);

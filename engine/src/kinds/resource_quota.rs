@@ -5,7 +5,6 @@ use skiff_api::Kind;
 use skiff_api::json::{at, entries, text};
 
 use super::column::{AGE, Column, NAME};
-use super::workload::one_of;
 use super::{PLAIN, Rules};
 use crate::admit::field::{At, Errors};
 use crate::quota::{Measure, SCOPES};
@@ -54,14 +53,14 @@ fn validate(quota: &At<'_, '_>, errors: &mut Errors) {
     }
     scopes
         .each()
-        .for_each(|scope| one_of(&scope, &SCOPES, errors));
+        .for_each(|scope| errors.one_of_if_set(&scope, &SCOPES));
     for term in terms.each() {
         let scope = term.field("scopeName");
-        one_of(&scope, &SCOPES, errors);
+        errors.one_of_if_set(&scope, &SCOPES);
         let operators: &[&str] = match scope.text() {
             "PriorityClass" => &["DoesNotExist", "Exists", "In", "NotIn"],
             _ => &["Exists"],
         };
-        one_of(&term.field("operator"), operators, errors);
+        errors.one_of_if_set(&term.field("operator"), operators);
     }
 }

@@ -5,7 +5,7 @@ use skiff_api::Kind;
 use skiff_api::json::{int, items, name};
 
 use super::column::{AGE, Column, NAME};
-use super::workload::{self, CONTAINERS, IMAGES, non_negative, one_of};
+use super::workload::{self, CONTAINERS, IMAGES, non_negative};
 use super::{Rules, rules};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, map, metadata, names};
@@ -100,16 +100,14 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
     workload::strategy(&strategy, "OnDelete", errors);
     non_negative(&strategy.field("rollingUpdate").field("partition"), errors);
     non_negative(&spec.field("ordinals").field("start"), errors);
-    one_of(
+    errors.one_of_if_set(
         &spec.field("podManagementPolicy"),
         &["OrderedReady", "Parallel"],
-        errors,
     );
     for occasion in OCCASIONS {
-        one_of(
+        errors.one_of_if_set(
             &spec.field(RETENTION).field(occasion),
             &["Delete", "Retain"],
-            errors,
         );
     }
     if !service.text().is_empty() {

@@ -5,7 +5,7 @@ use skiff_api::json::{self, flag, text};
 use skiff_api::volume::DOCKER;
 
 use super::column::{AGE, Column};
-use super::volume::{POLICIES, one_of};
+use super::volume::POLICIES;
 use super::warnings::Warnings;
 use super::{PLAIN, Rules};
 use crate::admit::field::{At, Errors};
@@ -46,11 +46,10 @@ fn validate(class: &At<'_, '_>, errors: &mut Errors) {
     if class.field("provisioner").text().is_empty() {
         errors.required(&class.field("provisioner"), "");
     }
-    one_of(&class.field("reclaimPolicy"), &POLICIES, errors);
-    one_of(
+    errors.one_of(&class.field("reclaimPolicy"), &POLICIES);
+    errors.one_of(
         &class.field("volumeBindingMode"),
         &["Immediate", "WaitForFirstConsumer"],
-        errors,
     );
 }
 

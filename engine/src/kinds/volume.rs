@@ -81,12 +81,6 @@ fn default(volume: &mut Value) {
     fill(spec, "volumeMode", "Filesystem");
 }
 
-pub(super) fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if !words.contains(&at.text()) {
-        errors.not_supported(at, words);
-    }
-}
-
 /// Checks what claims and volumes both have: modes and a size.
 pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut Errors) {
     let modes = spec.field("accessModes");
@@ -94,7 +88,7 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
         errors.required(&modes, "at least 1 access mode is required");
     }
     for mode in modes.each() {
-        one_of(&mode, &MODES.map(|(mode, _)| mode), errors);
+        errors.one_of(&mode, &MODES.map(|(mode, _)| mode));
         if mode.text() == "ReadWriteOncePod" && modes.len() > 1 {
             errors.forbidden(
                 &modes,
@@ -103,7 +97,7 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
         }
     }
     if spec.field("volumeMode").exists() {
-        one_of(&spec.field("volumeMode"), &["Filesystem"], errors);
+        errors.one_of(&spec.field("volumeMode"), &["Filesystem"]);
     }
     if !size.exists() {
         errors.required(size, "");
@@ -115,11 +109,7 @@ pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut 
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     validate_terms(&spec, &spec.field("capacity").key("storage"), errors);
-    one_of(
-        &spec.field("persistentVolumeReclaimPolicy"),
-        &POLICIES,
-        errors,
-    );
+    errors.one_of(&spec.field("persistentVolumeReclaimPolicy"), &POLICIES);
     let is_managed = object.value().and_then(crate::volume::place).is_some();
     let mut sources = SOURCES.into_iter().filter(|name| spec.field(name).exists());
     match sources.next() {
@@ -130,7 +120,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
         Some("nfs") => validate_nfs(&spec.field("nfs"), errors),
         Some("csi") => {
             let csi = spec.field("csi");
-            one_of(&csi.field("driver"), &[DOCKER], errors);
+            errors.one_of(&csi.field("driver"), &[DOCKER]);
             let handle = csi.field("volumeHandle");
             errors.problems(
                 &handle,
@@ -178,8 +168,8 @@ fn validate_affinity(spec: &At<'_, '_>, errors: &mut Errors) {
     for term in terms.each() {
         validate_selector(&term, errors);
         for rule in term.field("matchFields").each() {
-            one_of(&rule.field("key"), &["metadata.name"], errors);
-            one_of(&rule.field("operator"), &["In", "NotIn"], errors);
+            errors.one_of(&rule.field("key"), &["metadata.name"]);
+            errors.one_of(&rule.field("operator"), &["In", "NotIn"]);
         }
     }
 }

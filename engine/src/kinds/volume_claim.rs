@@ -79,16 +79,13 @@ fn validate_among(state: &State, old: Option<&Object>, at: &At<'_, '_>, errors: 
         return;
     }
     let resize = before.and_then(|before| resize_refusal(state, claim, before));
-    if let Some(why) = resize
-        .map(str::to_owned)
-        .or_else(|| range_refusal(state, claim))
-    {
+    if let Some(why) = resize {
         errors.forbidden(
             &at.field("spec")
                 .field("resources")
                 .field("requests")
                 .key("storage"),
-            &why,
+            why,
         );
     }
 }
@@ -102,24 +99,4 @@ fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static 
         class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
     let fits = request(claim) <= capacity(&volume) || (is_allowed && directory(&volume).is_some());
     (!fits).then_some("only directories that Skiff has made can grow, and their class must have allowVolumeExpansion")
-}
-
-/// Why the LimitRanges of its namespace refuse a claim.
-fn range_refusal(state: &State, claim: &Value) -> Option<String> {
-    let asked = request(claim);
-    state
-        .list(Kind::LimitRange, Some(json::namespace(claim)))
-        .find_map(|range| {
-            let range = range.to_value();
-            let mut limits = items(&range, "/spec/limits").iter();
-            let limit = limits.find(|limit| text(limit, "/type") == "PersistentVolumeClaim")?;
-            let (min, max) = (text(limit, "/min/storage"), text(limit, "/max/storage"));
-            if quantity::units(min).is_ok_and(|min| asked < min) {
-                return Some(format!(
-                    "minimum storage usage per PersistentVolumeClaim is {min}"
-                ));
-            }
-            let is_over = quantity::units(max).is_ok_and(|max| asked > max);
-            is_over.then(|| format!("maximum storage usage per PersistentVolumeClaim is {max}"))
-        })
 }

@@ -69,15 +69,11 @@ fn validate(configuration: &At<'_, '_>, errors: &mut Errors) {
         if !seen.insert(name.text()) {
             errors.duplicate(&name, name.text());
         }
-        one_of(&hook.field("failurePolicy"), &["Fail", "Ignore"], errors);
-        one_of(&hook.field("matchPolicy"), &["Equivalent", "Exact"], errors);
-        one_of(
-            &hook.field("reinvocationPolicy"),
-            &["IfNeeded", "Never"],
-            errors,
-        );
+        errors.one_of_if_set(&hook.field("failurePolicy"), &["Fail", "Ignore"]);
+        errors.one_of_if_set(&hook.field("matchPolicy"), &["Equivalent", "Exact"]);
+        errors.one_of_if_set(&hook.field("reinvocationPolicy"), &["IfNeeded", "Never"]);
         let effects = hook.field("sideEffects");
-        one_of(&effects, &["None", "NoneOnDryRun"], errors);
+        errors.one_of_if_set(&effects, &["None", "NoneOnDryRun"]);
         if !effects.exists() {
             errors.required(&effects, "must specify one of None, NoneOnDryRun");
         }
@@ -104,12 +100,6 @@ fn validate(configuration: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if at.exists() && !words.contains(&at.text()) {
-        errors.not_supported(at, words);
-    }
-}
-
 fn rule(rule: &At<'_, '_>, errors: &mut Errors) {
     for list in ["apiGroups", "apiVersions", "operations", "resources"] {
         if rule.field(list).len() == 0 {
@@ -117,17 +107,9 @@ fn rule(rule: &At<'_, '_>, errors: &mut Errors) {
         }
     }
     for operation in rule.field("operations").each() {
-        one_of(
-            &operation,
-            &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"],
-            errors,
-        );
+        errors.one_of_if_set(&operation, &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"]);
     }
-    one_of(
-        &rule.field("scope"),
-        &["*", "Cluster", "Namespaced"],
-        errors,
-    );
+    errors.one_of_if_set(&rule.field("scope"), &["*", "Cluster", "Namespaced"]);
 }
 
 fn client(config: &At<'_, '_>, errors: &mut Errors) {

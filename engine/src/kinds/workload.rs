@@ -120,13 +120,6 @@ pub(super) fn immutable(old: &At<'_, '_>, new: &At<'_, '_>, fields: &[&str], err
     }
 }
 
-/// Refuses any other word, if there is one.
-pub(super) fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if at.exists() && !words.contains(&at.text()) {
-        errors.not_supported(at, words);
-    }
-}
-
 /// Refuses a name that leaves no room for the eleven letters that its labels get behind it.
 pub(super) fn short_name(object: &At<'_, '_>, errors: &mut Errors) {
     let meta = object.field("metadata");

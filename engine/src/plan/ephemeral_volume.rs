@@ -9,7 +9,7 @@ use super::{Controller, Plan, controllers_of};
 use crate::admit::{self, Request, Stamp};
 use crate::event::{self, Note, Severity};
 use crate::ownership::Writer;
-use crate::volume::mentions;
+use crate::plan::mentions;
 use crate::{Stamper, State, Write};
 
 const SOURCE: &str = "ephemeral-volume-controller";

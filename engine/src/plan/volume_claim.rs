@@ -11,10 +11,11 @@ use skiff_api::{Key, Kind, Object};
 use super::condition::{self, Condition};
 use super::{Controller, Plan, all};
 use crate::event::{self, Note, Severity};
+use crate::plan::mentions;
 use crate::volume::copies::MOVING;
 use crate::volume::{
     CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
-    is_ready, mentions, users,
+    is_ready, users,
 };
 use crate::{Change, Draft, Stamper, State, Write};
 

@@ -7,8 +7,8 @@ use skiff_api::{Key, Kind, LabelSelector, Object, quantity};
 use super::affinity::Affinity;
 use super::cluster::Cluster;
 use super::node::{Node, Slot};
-use super::volumes::SELECTED_NODE;
 use crate::State;
+use crate::volume::SELECTED_NODE;
 
 /// A volume or a claim.
 struct Storage {

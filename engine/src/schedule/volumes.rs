@@ -10,9 +10,7 @@ use super::filter::Snapshot;
 use super::node::{Node, Slot};
 use super::verdict::Unfit;
 use crate::State;
-
-/// The annotation of a claim that names the node for which its volume is made or found.
-pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+use crate::volume::SELECTED_NODE;
 
 /// The provisioner of classes whose volumes are made by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";

@@ -8,12 +8,12 @@ use skiff_api::json::text;
 use skiff_api::{Millis, Object};
 
 use super::NAME;
-use super::volumes::SELECTED_NODE;
 use crate::admit::entry;
 use crate::draft::whole;
 use crate::event::{self, Note, Severity};
 use crate::plan::condition::{self, Condition};
-use crate::plan::deletion::delete_pod;
+use crate::plan::deletion::{delete_pod, disrupted};
+use crate::volume::SELECTED_NODE;
 use crate::{Draft, Stamper, State, Write};
 
 const SCHEDULED: &str = "PodScheduled";
@@ -141,18 +141,12 @@ pub(super) fn evict(
     cause: &str,
     stamper: &mut Stamper,
 ) -> Option<Write> {
-    let mut write = delete_pod(state, note.about, stamper)?;
-    if let Write::Put { object, .. } = &mut write {
-        let mut value = object.to_value();
-        let target = Condition {
-            kind: "DisruptionTarget",
-            status: "True",
-            reason: cause,
-            message: note.message,
-        };
-        condition::set(&mut value["status"], &target, stamper.at());
-        *object = whole(object.kind(), value);
-    }
+    let write = disrupted(
+        delete_pod(state, note.about, stamper)?,
+        cause,
+        note.message,
+        stamper.at(),
+    );
     Some(write.and(event::record(state, note, stamper)))
 }
 

@@ -5,8 +5,9 @@ use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, DOCKER, LAST_BACKUP_AT, USED};
 use skiff_api::{Key, Kind, Millis, Object, duration};
 
-use super::{VOLUME_PROTECTION, any_node, find_node, holder, is_ready, mentions, place};
+use super::{VOLUME_PROTECTION, any_node, find_node, holder, is_ready, place};
 use crate::plan::let_go;
+use crate::plan::mentions;
 use crate::{Draft, State, Write};
 
 /// A new size is written when it differs by more than one part in so many.

@@ -197,7 +197,10 @@ impl Subject<'_> {
         }
         let mut writes = writes([copy, claim].into_iter().chain(volume));
         let lost = active_users(self.state, self.claim.key());
-        writes.extend(lost.filter_map(|(pod, _)| deletion::delete_pod(self.state, pod, stamper)));
+        // Their node confirms no end, and until they are gone they keep their successors from the claim.
+        writes.extend(lost.filter_map(|(pod, _)| {
+            deletion::delete(self.state, pod, Haste::AtOnce, None, stamper)
+        }));
         Ok(writes)
     }
 

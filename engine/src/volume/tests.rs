@@ -6,6 +6,7 @@ use skiff_api::volume::{Purpose, Step};
 use super::chores::Chore;
 use super::*;
 use crate::admit::field::{At, Errors};
+use crate::plan::mentions;
 use crate::plan::{controllers, world::World};
 
 fn world() -> World {

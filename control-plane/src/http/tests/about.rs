@@ -41,6 +41,15 @@ services/status
 services/proxy
 endpoints
 limitranges
+resourcequotas
+resourcequotas/status
+replicationcontrollers
+replicationcontrollers/status
+replicationcontrollers/scale
+persistentvolumes
+persistentvolumes/status
+persistentvolumeclaims
+persistentvolumeclaims/status
 "#]]
     );
     snapbox::assert_data_eq!(
@@ -88,7 +97,11 @@ limitranges
         .iter()
         .map(|g| g["name"].as_str().unwrap())
         .collect();
-    let without_kinds = ["authentication.k8s.io", "authorization.k8s.io", "policy"];
+    let without_kinds = [
+        "authentication.k8s.io",
+        "authorization.k8s.io",
+        "metrics.k8s.io",
+    ];
     assert!(
         names.contains(&"apps") && names.ends_with(&without_kinds),
         "{names:?}"
@@ -96,8 +109,9 @@ limitranges
     let once: std::collections::BTreeSet<_> = names.iter().collect();
     assert_eq!(once.len(), names.len(), "{names:?}");
     for name in names {
-        server.get(&format!("/apis/{name}")).await.is(200);
-        server.get(&format!("/apis/{name}/v1")).await.is(200);
+        let group = server.get(&format!("/apis/{name}")).await.is(200);
+        let version = group["preferredVersion"]["groupVersion"].as_str().unwrap();
+        server.get(&format!("/apis/{version}")).await.is(200);
     }
     server
         .get("/apis/batch/v2")
@@ -126,7 +140,7 @@ async fn aggregated_discovery_is_given_to_who_asks() {
     );
     let list = answer.is(200);
     assert_eq!(list["apiVersion"], "apidiscovery.k8s.io/v2");
-    let deployments = &list["items"][0]["versions"][0]["resources"][0];
+    let deployments = &list["items"][0]["versions"][0]["resources"][2];
     assert_eq!(deployments["resource"], "deployments");
     assert_eq!(deployments["scope"], "Namespaced");
     assert_eq!(

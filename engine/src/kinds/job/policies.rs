@@ -2,7 +2,7 @@
 
 use crate::admit::field::{At, Errors};
 use crate::indexes::Indexes;
-use crate::kinds::workload::{non_negative, one_of};
+use crate::kinds::workload::non_negative;
 
 /// Kubernetes' bounds on the rules of a policy, and on indexes that are tracked one by one.
 const RULES_MAX: usize = 20;
@@ -25,13 +25,12 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
         .each()
         .for_each(|rule| success_rule(spec, &rule, errors));
     if failure.exists() {
-        one_of(&spec.field("podReplacementPolicy"), &["Failed"], errors);
+        errors.one_of_if_set(&spec.field("podReplacementPolicy"), &["Failed"]);
     }
     if failure.exists() || spec.field("backoffLimitPerIndex").exists() {
-        one_of(
+        errors.one_of_if_set(
             &spec.field("template").field("spec").field("restartPolicy"),
             &["Never"],
-            errors,
         );
     }
 }
@@ -80,11 +79,7 @@ fn indexes(spec: &At<'_, '_>, errors: &mut Errors) {
 fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
     let [action, codes, patterns] =
         ["action", "onExitCodes", "onPodConditions"].map(|name| rule.field(name));
-    word(
-        &action,
-        &["Count", "FailIndex", "FailJob", "Ignore"],
-        errors,
-    );
+    errors.one_of(&action, &["Count", "FailIndex", "FailJob", "Ignore"]);
     if action.text() == "FailIndex" && !spec.field("backoffLimitPerIndex").exists() {
         errors.invalid(&action, "requires the backoffLimitPerIndex to be set");
     }
@@ -95,18 +90,14 @@ fn failure_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
         );
     }
     for pattern in patterns.each() {
-        one_of(
-            &pattern.field("status"),
-            &["False", "True", "Unknown"],
-            errors,
-        );
+        errors.one_of_if_set(&pattern.field("status"), &["False", "True", "Unknown"]);
     }
     if !codes.exists() {
         return;
     }
     let [operator, values, container] =
         ["operator", "values", "containerName"].map(|name| codes.field(name));
-    word(&operator, &["In", "NotIn"], errors);
+    errors.one_of(&operator, &["In", "NotIn"]);
     if values.len() == 0 {
         errors.required(&values, "at least one value is required");
     }
@@ -156,11 +147,5 @@ fn success_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
     non_negative(&count, errors);
     if size(&count) > most {
         errors.invalid(&count, &format!("must be less than or equal to {most}"));
-    }
-}
-
-fn word(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if !words.contains(&at.text()) {
-        errors.not_supported(at, words);
     }
 }

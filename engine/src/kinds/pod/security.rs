@@ -18,16 +18,8 @@ const SYSCTL_MAX: usize = 253;
 pub(super) fn pod(spec: &At<'_, '_>, errors: &mut Errors) {
     let context = spec.field("securityContext");
     both(&context, errors);
-    one_of(
-        &context.field("supplementalGroupsPolicy"),
-        &GROUP_POLICIES,
-        errors,
-    );
-    one_of(
-        &context.field("fsGroupChangePolicy"),
-        &VOLUME_POLICIES,
-        errors,
-    );
+    errors.one_of_if_set(&context.field("supplementalGroupsPolicy"), &GROUP_POLICIES);
+    errors.one_of_if_set(&context.field("fsGroupChangePolicy"), &VOLUME_POLICIES);
     sysctls(spec, &context.field("sysctls"), errors);
     let (host, shared) = (spec.field("hostPID"), spec.field("shareProcessNamespace"));
     if host.is_true() && shared.is_true() {
@@ -52,7 +44,7 @@ pub(super) fn container(spec: &At<'_, '_>, context: &At<'_, '_>, errors: &mut Er
         errors.invalid_as(context, context.value(), detail);
     }
     let proc = context.field("procMount");
-    one_of(&proc, &PROC_MOUNTS, errors);
+    errors.one_of_if_set(&proc, &PROC_MOUNTS);
     if proc.text() == "Unmasked" && !has_own_users(spec) {
         errors.invalid(&proc, "`hostUsers` must be false to use `Unmasked`");
     }
@@ -80,12 +72,6 @@ fn number(at: &At<'_, '_>, errors: &mut Errors) {
     let is_wrong = |id: i64| !(0..=i64::from(i32::MAX)).contains(&id);
     if at.int().is_some_and(is_wrong) {
         errors.invalid(at, "must be between 0 and 2147483647, inclusive");
-    }
-}
-
-fn one_of(at: &At<'_, '_>, words: &[&str], errors: &mut Errors) {
-    if at.exists() && !words.contains(&at.text()) {
-        errors.not_supported(at, words);
     }
 }
 

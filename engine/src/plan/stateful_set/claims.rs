@@ -2,12 +2,12 @@
 //! `persistentVolumeClaimRetentionPolicy` says. The garbage collector deletes them with their owner.
 
 use serde_json::{Value, json};
-use skiff_api::json::{annotation, entries, items, name, namespace, text};
+use skiff_api::json::{entries, items, name, namespace, text};
 use skiff_api::{Key, Kind, Object};
 
 use super::{Members, ordinal};
 use crate::plan::workload::{Workload, is_deleted};
-use crate::{Draft, State, kinds};
+use crate::{Draft, State, kinds, volume};
 
 const CLAIM: Kind = Kind::PersistentVolumeClaim;
 
@@ -38,7 +38,7 @@ pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Obj
                 for (label, value) in entries(set.spec, "/selector/matchLabels") {
                     claim = claim.with_label(label, text(value, ""));
                 }
-                (kinds::rules(CLAIM).default)(&mut claim.value);
+                volume::complete_claim(set.state, &mut claim.value);
                 made.push(set.create(claim.with("status", json!({"phase": "Pending"})))?);
             }
         }
@@ -108,10 +108,10 @@ fn is_local(state: &State, claim: &Value) -> bool {
     )) {
         return volume.to_value()["spec"]["nodeAffinity"].is_object();
     }
-    let is_its = |class: &Value| match claim["spec"]["storageClassName"].as_str() {
-        Some(named) => name(class) == named,
-        None => annotation(class, "storageclass.kubernetes.io/is-default-class") == "true",
-    };
-    let mut classes = state.list(Kind::StorageClass, None).map(Object::to_value);
-    classes.any(|class| is_its(&class) && class["volumeBindingMode"] == "WaitForFirstConsumer")
+    volume::class_of(state, claim).is_some_and(|class| {
+        let is_ours = class["provisioner"] == volume::LOCAL
+            || class["provisioner"] == skiff_api::volume::DOCKER;
+        (is_ours || class["volumeBindingMode"] == "WaitForFirstConsumer")
+            && class["parameters"]["scope"] != "global"
+    })
 }

@@ -34,7 +34,8 @@ fn claims() -> Value {
 
 #[test]
 fn pods_come_upwards_and_change_and_go_downwards() {
-    let (mut world, key) = with(Kind::StatefulSet, json!({"replicas": 2}));
+    let hasty = json!({"spec": {"terminationGracePeriodSeconds": 0}});
+    let (mut world, key) = with(Kind::StatefulSet, json!({"replicas": 2, "template": hasty}));
     assert_eq!(steps(&mut world), ["0:one?", "0:one 1:one?", "0:one 1:one"]);
     world.set_image(&key, "two");
     assert_eq!(

@@ -7,9 +7,9 @@ use skiff_api::volume::{self, COPY_OF, DOCKER};
 use skiff_api::{Key, Kind, LabelSelector, Object};
 
 use super::{FIRST_CONSUMER, Trouble};
+use crate::plan::mentions;
 use crate::volume::{
     LOCAL, SELECTED_NODE, active_users, any_node, class_of, draft_for, find_node, local_source,
-    mentions,
 };
 use crate::{Draft, Stamper, State};
 

@@ -12,7 +12,7 @@ use crate::admit::entry;
 use crate::kinds::RELOAD;
 use crate::plan::{dependents, is_open, mentions};
 use crate::stamp::{digest, letters};
-use crate::{Change, Draft, Stamper, State, Write, config_references};
+use crate::{Change, Draft, Stamper, State, Write, references::config_references};
 
 /// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
 const COPIES: &str = "skiff.io/config-copies";

@@ -3,7 +3,7 @@
 use skiff_api::json::annotation;
 
 use super::*;
-use crate::schedule::volumes::SELECTED_NODE;
+use crate::volume::SELECTED_NODE;
 
 /// Name, class, access mode, volume, selected node.
 const CLAIMS: &str = "
