@@ -1,9 +1,10 @@
 //! `demo`: the whole path on one machine, told as it happens: one server or three, three agents, the
-//! shop behind its gateway, a killed leader if there are several servers, a killed container; then,
+//! shop behind its gateway, a database, a killed leader if there are several servers, a killed container; then,
 //! with visitors coming in all the time, scaling, a rollout, a lost node. Everything it starts it also
 //! ends.
 
 mod cluster;
+mod database;
 mod leader;
 mod load;
 mod network;
@@ -52,6 +53,8 @@ pub(crate) fn demo(args: &[String]) -> Done {
     }
     if is_spark {
         spark::prepare()?;
+    } else {
+        database::prepare()?;
     }
     cluster::stop_what_was_left()?;
 
@@ -100,6 +103,7 @@ fn show(cluster: &mut Cluster) -> Done {
     say(&request::post(gateway, "/cart/ann?item=tea")?);
     say(&request::post(gateway, "/orders/ann")?);
 
+    database::start(cluster)?;
     if cluster.servers() > 1 {
         leader::killed(cluster)?;
     }
@@ -164,7 +168,7 @@ fn killed_container(cluster: &mut Cluster) -> Done {
 }
 
 fn lost_node(cluster: &mut Cluster) -> Done {
-    let lost = NODES[1];
+    let lost = &*database::node(cluster)?;
     title(&format!(
         "A bigger accident: node {lost} is lost, its agent and its containers together"
     ));
@@ -192,6 +196,7 @@ fn lost_node(cluster: &mut Cluster) -> Done {
     ));
     cluster.show(&["get", "nodes"])?;
 
+    database::survives(cluster, lost)?;
     title(&format!("{lost} comes back; nothing runs twice"));
     cluster.start_agent(lost)?;
     all_nodes_ready(cluster)?;
