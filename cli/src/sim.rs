@@ -29,6 +29,7 @@ fn options(args: &SimArgs, seed: u64) -> Options {
         servers: args.servers,
         nodes: args.nodes,
         length: Duration::from_secs(seconds),
+        workload: args.workload,
         faults: args.faults.clone(),
         mutation: args.mistake,
         whole_trace: args.trace,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Millis, Object, Phase};
 
+use crate::plan::deletion::disrupted;
 use crate::share::{Round, scaled};
 use crate::{Draft, State, Write};
 
@@ -119,9 +120,30 @@ pub struct Exhausted {
     healthy: i64,
 }
 
+/// Makes an eviction of a pod's deletion.
+///
+/// # Errors
+/// [`Exhausted`] if a budget does not allow it.
+pub fn evict(
+    state: &State,
+    pod: &Object,
+    deletion: Write,
+    now: Millis,
+) -> Result<Write, Exhausted> {
+    let mut budgets = Budgets::new(state);
+    budgets.take(pod)?;
+    let marked = disrupted(
+        deletion,
+        "EvictionByEvictionAPI",
+        "Eviction API: evicting",
+        now,
+    );
+    Ok(budgets.charge(marked, now))
+}
+
 /// The budgets of a state, less the evictions taken so far. A clone can try further ones.
 #[derive(Clone, Debug)]
-pub struct Budgets<'a> {
+pub(crate) struct Budgets<'a> {
     state: &'a State,
     /// By namespace, read at the first use.
     read: BTreeMap<Arc<str>, Vec<Budget>>,
@@ -129,8 +151,7 @@ pub struct Budgets<'a> {
 
 impl<'a> Budgets<'a> {
     /// The budgets of a state, with no eviction taken.
-    #[must_use]
-    pub const fn new(state: &'a State) -> Self {
+    pub(crate) const fn new(state: &'a State) -> Self {
         Self {
             state,
             read: BTreeMap::new(),
@@ -149,7 +170,7 @@ impl<'a> Budgets<'a> {
     ///
     /// # Errors
     /// [`Exhausted`] if one of them does not allow it; nothing is taken then.
-    pub fn take(&mut self, pod: &Object) -> Result<(), Exhausted> {
+    pub(crate) fn take(&mut self, pod: &Object) -> Result<(), Exhausted> {
         let phase = pod.pod().map(|view| view.phase).unwrap_or_default();
         if phase == Phase::Pending || phase.is_terminal() || pod.meta().deletion.is_some() {
             return Ok(());
@@ -174,8 +195,7 @@ impl<'a> Budgets<'a> {
     }
 
     /// Groups the write that deletes all pods taken with a write to each of their budgets.
-    #[must_use]
-    pub fn charge(self, deletion: Write, now: Millis) -> Write {
+    pub(crate) fn charge(self, deletion: Write, now: Millis) -> Write {
         let budgets = self.read.into_values().flatten();
         let entries = budgets
             .filter(|budget| !budget.evicted.is_empty())

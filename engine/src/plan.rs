@@ -46,7 +46,6 @@ use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::canary::{Memory, Steering, auto, canary};
 pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
-pub use self::deletion::disrupted;
 pub(crate) use self::deletion::let_go;
 pub use self::fencing::{Fencing, Grantor};
 pub use self::ingress_status::{Reached, ingress_statuses};
@@ -149,7 +148,7 @@ fn all(state: &State, kind: Kind) -> Vec<Key> {
 }
 
 /// The key of the controller of an object, if it is of this kind of the table.
-fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
+pub(crate) fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
     let owner = object.meta().controller()?;
     let is_it = owner.served_kind() == Some(kind);
     is_it.then(|| Key::new(kind, &object.key().namespace, &owner.name))

@@ -23,8 +23,6 @@ use crate::work::Tools;
 
 /// How often the watchdog is looked after while there are fenced containers.
 const PACE: Duration = Duration::from_millis(500);
-/// A container starts only with so much of its lease left.
-const START_WITHIN: Duration = Duration::from_secs(3);
 /// A container that was started is in the engine's list after this time, or never.
 const UNSEEN_MAX: Duration = Duration::from_secs(120);
 
@@ -82,7 +80,7 @@ impl Fence {
     /// Waits for a lease, and puts a container that is about to start under it.
     pub(crate) async fn admit(&self, pod: &Arc<str>, id: &ContainerId) -> Result<(), String> {
         let mut leases = self.leases.subscribe();
-        let granted = leases.wait_for(|leases| leases.end(pod) > Some(now() + START_WITHIN));
+        let granted = leases.wait_for(|leases| leases.admits(pod, now()));
         if tokio::time::timeout(LEASE, granted).await.is_err() {
             return Err("the pod is fenced, and no leader has granted it a lease".into());
         }

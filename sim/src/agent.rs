@@ -1,6 +1,7 @@
 //! An agent: the real plan, the real report and the real blueprints over the simulated runtime. What
 //! waits for servers or containers elsewhere happens here in steps, at times that chance decides.
 
+mod fence;
 mod keeper;
 mod start;
 mod statuses;
@@ -29,6 +30,7 @@ use crate::event::{Event, Task};
 use crate::follow::{self, Follow, News};
 use crate::message::{Call, Message, Peer, Refusal};
 use crate::time::{Time, millis};
+use fence::{Leases, Watchdog};
 use keeper::Keeper;
 use statuses::Statuses;
 use work::Flight;
@@ -58,6 +60,7 @@ pub struct Agent {
     /// The runtime's clock.
     clock: Arc<AtomicI64>,
     facts: Facts,
+    watchdog: Watchdog,
     life: u64,
     /// Whether the machine is on.
     pub(crate) is_on: bool,
@@ -80,6 +83,9 @@ struct Brain {
     server: usize,
     /// Answers that it waits for.
     asked: BTreeMap<u64, Asked>,
+    leases: Leases,
+    /// It has said farewell, and only waits for the answer.
+    is_ending: bool,
     keeper: Keeper,
     follow: Follow,
 }
@@ -90,6 +96,7 @@ enum Asked {
     Status(Arc<str>),
     Deletion(Arc<str>),
     Node,
+    Farewell,
 }
 
 impl std::fmt::Debug for Agent {
@@ -123,11 +130,15 @@ impl Agent {
     /// Does what is due.
     pub(crate) fn run(&mut self, context: &mut Context, task: Task) {
         self.set_clock(context);
+        let is_ending = self.is_ending();
         let Some(mut turn) = self.turn() else {
             return;
         };
         match task {
+            Task::End => self.crash(context),
+            _ if is_ending => {}
             Task::Pass => turn.pass(context),
+            Task::Wake => turn.pass_in(context, PASS_GAP),
             Task::Step(uid) => turn.step(context, &uid),
             Task::Beat => turn.beat(context),
             Task::KeepNode => turn.keep_node(context),
@@ -155,6 +166,9 @@ impl Agent {
                 let news = turn.brain.keeper.follow.item(context, id, item);
                 turn.learn_of_node(context, news);
                 return;
+            }
+            Err(Message::Grant(grant)) if !turn.brain.is_ending => {
+                return turn.change_leases(context, |leases, now| leases.renew(&grant, now));
             }
             Err(other) => other,
         };
@@ -213,6 +227,7 @@ impl Agent {
             name: &self.name,
             runtime: &self.runtime,
             facts: &self.facts,
+            watchdog: &mut self.watchdog,
             brain: self.brain.as_mut()?,
         })
     }
@@ -225,6 +240,7 @@ struct Turn<'a> {
     name: &'a str,
     runtime: &'a SimRuntime,
     facts: &'a Facts,
+    watchdog: &'a mut Watchdog,
     brain: &'a mut Brain,
 }
 
@@ -405,6 +421,7 @@ impl Turn<'_> {
                 }
                 self.pass_in(context, if gone { PASS_GAP } else { RETRY });
             }
+            Asked::Farewell => self.leave(context, answer.is_ok()),
             Asked::Node => {
                 let delay = if answer.is_ok() { PASS_GAP } else { RETRY * 2 };
                 self.brain.keeper.answered();
@@ -433,8 +450,13 @@ impl Turn<'_> {
 
     /// Shows every server that the node is alive.
     fn beat(&self, context: &mut Context) {
+        let sent = self.watchdog.clock(context);
         for server in 0..context.options.servers {
-            context.send(Peer::Agent(self.index), Peer::Server(server), Message::Beat);
+            context.send(
+                Peer::Agent(self.index),
+                Peer::Server(server),
+                Message::Beat(sent),
+            );
         }
         context.after(BEAT, self.event(Task::Beat));
     }

@@ -11,8 +11,9 @@ use crate::event::{Event, Turn};
 use crate::follow::{self, Follow, News};
 use crate::history::{Act, Operation, Outcome};
 use crate::message::{Answer, Call, Message, Peer, Refusal};
+use crate::options::Workload;
 use crate::time::millis;
-use crate::workload;
+use crate::workload::{self, stack};
 
 /// A client waits so many milliseconds for an answer.
 const PATIENCE_MILLIS: u64 = 6000;
@@ -27,7 +28,9 @@ pub struct Client {
     known: BTreeMap<String, (u64, u64)>,
     written: u64,
     /// What it has to do before it does as it likes, the last one first.
-    beginning: Vec<Call>,
+    duties: Vec<Call>,
+    /// Its duties once the faults are over.
+    ending: Vec<Call>,
     pub(crate) follow: Follow,
 }
 
@@ -50,24 +53,26 @@ impl Client {
             2 => Interest::Namespace(Kind::Deployment, workload::NAMESPACE.into()),
             _ => Interest::All,
         };
+        let (duties, ending) = match (index, context.options.workload) {
+            (0, _) => (workload::beginning(), Vec::new()),
+            (1, Workload::Stack) => (stack::beginning(), stack::ending()),
+            _ => Default::default(),
+        };
         Self {
             index,
             server,
             waiting: None,
             known: BTreeMap::new(),
             written: 0,
-            beginning: if index == 0 {
-                workload::beginning()
-            } else {
-                Vec::new()
-            },
+            duties,
+            ending,
             follow: Follow::new(Peer::Client(index), interest, server),
         }
     }
 
     /// Whether it has done what it has to do first, and waits for nothing.
     pub(crate) const fn is_done(&self) -> bool {
-        self.waiting.is_none() && self.beginning.is_empty()
+        self.waiting.is_none() && self.duties.is_empty() && self.ending.is_empty()
     }
 
     /// Goes on.
@@ -141,7 +146,10 @@ impl Client {
         if context.rng.per_mille(150) {
             self.server = context.rng.index(context.options.servers);
         }
-        if let Some(call) = self.beginning.last().cloned() {
+        if context.calm && self.duties.is_empty() {
+            self.duties = std::mem::take(&mut self.ending);
+        }
+        if let Some(call) = self.duties.last().cloned() {
             self.ask(context, call.clone(), None, Some(call));
             return;
         }
@@ -149,7 +157,12 @@ impl Client {
             return;
         }
         if context.rng.per_mille(200) {
-            let call = workload::some_deployment(&mut context.rng);
+            let is_stack = context.options.workload == Workload::Stack;
+            let call = if is_stack && context.rng.per_mille(850) {
+                stack::some_call(&mut context.rng, &context.witness.objects)
+            } else {
+                workload::some_deployment(&mut context.rng)
+            };
             self.ask(context, call, None, None);
             return;
         }
@@ -209,7 +222,7 @@ impl Client {
             self.server = (self.server + 1) % context.options.servers.max(1);
         }
         if waiting.again.is_some() && matches!(answer, Ok(_) | Err(Refusal::No(409))) {
-            self.beginning.pop();
+            self.duties.pop();
         }
         if let Some(index) = waiting.operation {
             self.write_down(context, index, &answer);

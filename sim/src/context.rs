@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use skiff_engine::State;
+
 use crate::event::{Event, Events};
 use crate::invariants::Witness;
 use crate::message::{Answer, Call, Message, Peer, Refusal, Request, Response};
@@ -73,6 +75,11 @@ impl Context {
         self.options.mutation == Some(mutation)
     }
 
+    /// A state as the leader's loops see it, if this mistake is to be made.
+    pub(crate) fn misreads(&self, mutation: Mutation, state: &State) -> Option<State> {
+        self.makes(mutation).then(|| mutation.distort(state))
+    }
+
     /// Sends something off.
     pub(crate) fn send(&mut self, from: Peer, to: Peer, message: Message) {
         if self.is_broken(&message) {
@@ -104,7 +111,7 @@ impl Context {
     pub(crate) fn lost(&mut self, noticed: Time, (from, to): (Peer, Peer), message: &Message) {
         let broken = |peer, id| Event::Broken { peer, id };
         match message {
-            Message::Raft(_) | Message::Beat => {}
+            Message::Raft(_) | Message::Beat(_) | Message::Grant(_) => {}
             Message::Snapshot(parts) => self.fail_snapshot(noticed, (to, from), parts.0.to),
             // The connection of the snapshot broke before its end: it counts as failed.
             Message::SnapshotDone { member, .. } => {

@@ -40,6 +40,8 @@ pub enum Event {
     },
     /// A dead agent is started.
     StartAgent(usize),
+    /// A node's watchdog looks at the clock.
+    Watchdog(usize),
     /// A client goes on.
     Client {
         /// Which.
@@ -92,6 +94,8 @@ pub enum Part {
 pub enum Task {
     /// To look, plan and report.
     Pass,
+    /// To hear from the engine that a container has ended.
+    Wake,
     /// To do the next step for a pod.
     Step(std::sync::Arc<str>),
     /// To show that it is alive.
@@ -102,6 +106,8 @@ pub enum Task {
     TimeOut(u64),
     /// To try its watches again.
     Follow,
+    /// To end after its farewell.
+    End,
 }
 
 /// Why a client goes on.

@@ -4,11 +4,19 @@
 pub mod acknowledged;
 pub mod agreement;
 pub mod alive;
+pub mod budget;
+pub mod claims;
+pub mod fenced;
 pub mod healed;
+pub mod indexes;
 pub mod leaders;
 pub mod linearizable;
+mod objects;
+pub mod order;
 pub mod placement;
+pub mod priorities;
 pub mod revisions;
+pub mod schedule;
 pub mod silence;
 pub mod watches;
 
@@ -19,6 +27,7 @@ use crate::history::Operation;
 use crate::time::Time;
 use agreement::Agreement;
 use leaders::Leaders;
+pub use objects::Objects;
 use placement::Placement;
 use revisions::Revisions;
 use silence::Silence;
@@ -75,6 +84,8 @@ impl Log {
 pub struct Witness {
     /// What happened.
     pub log: Log,
+    /// What there is.
+    pub objects: Objects,
     /// What clients did.
     pub history: Vec<Operation>,
     violation: Option<Violation>,
@@ -83,6 +94,11 @@ pub struct Witness {
     placement: Placement,
     revisions: Revisions,
     silence: Silence,
+    budget: budget::Budget,
+    claims: claims::Claims,
+    indexes: indexes::Indexes,
+    order: order::Order,
+    schedule: schedule::Schedule,
 }
 
 impl Witness {
@@ -98,6 +114,12 @@ impl Witness {
             placement: Placement::default(),
             revisions: Revisions::new(servers),
             silence: Silence::default(),
+            objects: Objects::default(),
+            budget: Default::default(),
+            claims: Default::default(),
+            indexes: Default::default(),
+            order: Default::default(),
+            schedule: Default::default(),
         }
     }
 
@@ -117,14 +139,35 @@ impl Witness {
             self.judge(agreement::SENTENCE, agreed);
             // Servers that lag tell old news.
             if is_new {
-                let placed = self.placement.bound(change);
-                self.judge(placement::SENTENCE, placed);
-                let stopped = self.silence.changed(state, change, now);
-                self.judge(silence::SENTENCE, stopped);
+                self.changed(now, state, change);
             }
         }
         let stands = self.revisions.stands(server, state.revision());
         self.judge(revisions::SENTENCE, stands);
+    }
+
+    /// Judges a change that no server has applied before.
+    fn changed(&mut self, now: Time, state: &State, change: &Change) {
+        self.objects.apply(change);
+        let objects = &self.objects;
+        let judgements = [
+            (placement::SENTENCE, self.placement.bound(change)),
+            (silence::SENTENCE, self.silence.changed(state, change, now)),
+            (budget::SENTENCE, self.budget.changed(objects, change)),
+            (claims::SENTENCE, self.claims.changed(objects, change)),
+            (indexes::SENTENCE, self.indexes.changed(change)),
+            (order::SENTENCE, self.order.changed(objects, change)),
+            (priorities::SENTENCE, priorities::check(objects, change)),
+            (schedule::SENTENCE, self.schedule.changed(change)),
+        ];
+        for (sentence, judgement) in judgements {
+            self.judge(sentence, judgement);
+        }
+    }
+
+    /// This is what all nodes run at one instant.
+    pub fn nodes_run(&mut self, nodes: &[healed::NodeSeen]) {
+        self.judge(fenced::SENTENCE, fenced::check(nodes));
     }
 
     /// A server has applied everything up to an index of the log.

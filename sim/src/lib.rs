@@ -11,7 +11,7 @@
 //! | [`invariants`], [`history`], [`linear`] | what must hold |
 //! | [`trace`], [`seeds`] | what people read, and seeds that found something |
 //!
-//! What it leaves out: TLS and HTTP, identities, probes, volumes, and the threads themselves.
+//! What it leaves out: TLS and HTTP, identities, probes, the data of volumes, and the threads themselves.
 
 pub mod agent;
 pub mod client;
@@ -41,7 +41,7 @@ use std::time::Duration;
 
 pub use invariants::Violation;
 pub use mutation::Mutation;
-pub use options::{Fault, Options};
+pub use options::{Fault, Options, Workload};
 
 use invariants::alive;
 use world::World;

@@ -1,9 +1,11 @@
 //! What goes over the simulated network, and who may send it.
 
 use std::fmt;
+use std::time::Duration;
 
 use raft::eraftpb;
 use serde_json::Value;
+use skiff_api::fence::Grant;
 use skiff_api::{Key, Kind, Object, Revision};
 use skiff_engine::Change;
 use skiff_store::snapshot::StateAt;
@@ -48,8 +50,10 @@ pub enum Message {
     Request(Box<Request>),
     /// From a server.
     Response(Box<Response>),
-    /// A node shows that it is alive.
-    Beat,
+    /// A node shows that it is alive, at this time of its own clock.
+    Beat(Duration),
+    /// The leader answers a heartbeat.
+    Grant(Grant),
     /// Something new on a watch.
     Watch {
         /// Which watch: the id of the request that began it.
@@ -104,6 +108,8 @@ pub enum Call {
         /// Only this life of it, and with no grace.
         at_once: Option<String>,
     },
+    /// POST of an Eviction.
+    Evict(Key),
     /// GET of one object as of now.
     Get(Key),
     /// GET of many as of now.
@@ -117,7 +123,11 @@ impl Call {
     #[must_use]
     pub const fn is_write(&self) -> bool {
         match self {
-            Self::Create(..) | Self::Update(..) | Self::Patch { .. } | Self::Delete { .. } => true,
+            Self::Create(..)
+            | Self::Update(..)
+            | Self::Patch { .. }
+            | Self::Delete { .. }
+            | Self::Evict(_) => true,
             Self::Get(_) | Self::List(_) | Self::Watch(..) => false,
         }
     }

@@ -4,6 +4,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use serde_json::Value;
+use skiff_api::Object;
+use skiff_engine::State;
+
+use crate::workload::stack::RIVAL;
+
 /// A mistake.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutation {
@@ -33,11 +39,25 @@ pub enum Mutation {
     ForgetWakeUp,
     /// Pods leave a silent node at once, whatever they tolerate.
     ForgetTolerations,
+    /// A node runs its fenced pods on when their lease is over.
+    IgnoreLease,
+    /// An eviction is written without its budget.
+    EvictUnguarded,
+    /// The controllers do not see which indexes of a Job have completed.
+    ForgetIndexes,
+    /// They do not see when a CronJob ran last.
+    ForgetSchedule,
+    /// They take an ordered StatefulSet for a parallel one.
+    ForgetOrder,
+    /// They take every volume for free.
+    ForgetClaims,
+    /// The scheduler takes one of two equal priorities for the higher.
+    PreemptEquals,
 }
 
 impl Mutation {
     /// Every mistake there is.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 20] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::ForgetDisk,
@@ -51,7 +71,61 @@ impl Mutation {
         Self::BindUnguarded,
         Self::ForgetWakeUp,
         Self::ForgetTolerations,
+        Self::IgnoreLease,
+        Self::EvictUnguarded,
+        Self::ForgetIndexes,
+        Self::ForgetSchedule,
+        Self::ForgetOrder,
+        Self::ForgetClaims,
+        Self::PreemptEquals,
     ];
+}
+
+impl Mutation {
+    /// The state as the leader's loops see it with this mistake.
+    pub(crate) fn distort(self, state: &State) -> State {
+        let objects = state.objects().map(|object| {
+            let mut value = object.to_value();
+            let changed = self
+                .misread(&mut value)
+                .and_then(|()| Object::from_value(value).ok());
+            changed.map_or_else(
+                || object.clone(),
+                |new| new.with_revision(object.revision()),
+            )
+        });
+        State::restore(state.revision(), objects)
+    }
+
+    /// Changes an object, if the mistake concerns it.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the other mistakes are made elsewhere"
+    )]
+    fn misread(self, object: &mut Value) -> Option<()> {
+        let is_rival = object
+            .pointer("/metadata/labels/app")
+            .is_some_and(|app| app == RIVAL);
+        let (pointer, wrong) = match self {
+            Self::ForgetTolerations => {
+                let tolerations = object.pointer_mut("/spec/tolerations")?.as_array_mut()?;
+                tolerations
+                    .iter_mut()
+                    .for_each(|one| one["tolerationSeconds"] = 0.into());
+                return Some(());
+            }
+            Self::ForgetIndexes => ("/status/completedIndexes", Value::Null),
+            Self::ForgetSchedule if object.pointer("/status/active").is_none() => {
+                ("/status/lastScheduleTime", Value::Null)
+            }
+            Self::ForgetOrder => ("/spec/podManagementPolicy", "Parallel".into()),
+            Self::ForgetClaims => ("/spec/claimRef", Value::Null),
+            Self::PreemptEquals if is_rival => ("/spec/priority", 999.into()),
+            _ => return None,
+        };
+        *object.pointer_mut(pointer)? = wrong;
+        Some(())
+    }
 }
 
 impl fmt::Display for Mutation {

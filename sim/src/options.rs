@@ -88,6 +88,35 @@ impl FromStr for Fault {
     }
 }
 
+/// What the clients run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Workload {
+    /// Deployments, scaled and rolled.
+    Shop,
+    /// The shop beside a fenced StatefulSet, Jobs, a CronJob, claims, a budget and priorities.
+    Stack,
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Shop => "shop",
+            Self::Stack => "stack",
+        })
+    }
+}
+
+impl FromStr for Workload {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let known = [Self::Shop, Self::Stack]
+            .into_iter()
+            .find(|one| one.to_string() == text);
+        known.ok_or_else(|| format!("{text:?} is no workload; there are shop, stack"))
+    }
+}
+
 /// One simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -99,6 +128,8 @@ pub struct Options {
     pub nodes: usize,
     /// How long faults happen and clients work; healing comes on top.
     pub length: Duration,
+    /// What the clients run.
+    pub workload: Workload,
     /// The faults that may happen.
     pub faults: Vec<Fault>,
     /// What is done wrong on purpose, to see that it is noticed.
@@ -116,6 +147,7 @@ impl Options {
             servers: 3,
             nodes: 5,
             length: Duration::from_secs(60),
+            workload: Workload::Shop,
             faults: Fault::ALL.to_vec(),
             mutation: None,
             whole_trace: false,
@@ -136,13 +168,14 @@ impl fmt::Display for Options {
             seed,
             servers,
             nodes,
+            workload,
             ..
         } = self;
         let seconds = self.length.as_secs();
         let faults: Vec<&str> = self.faults.iter().map(|fault| fault.word()).collect();
         write!(
             f,
-            "--seed {seed} --servers {servers} --nodes {nodes} --seconds {seconds} --faults {}",
+            "--seed {seed} --servers {servers} --nodes {nodes} --seconds {seconds} --workload {workload} --faults {}",
             faults.join(",")
         )
     }

@@ -41,6 +41,7 @@ pub fn parse(arguments: &str) -> Result<Options, String> {
             "--servers" => options.servers = number(flag, value)?,
             "--nodes" => options.nodes = number(flag, value)?,
             "--seconds" => options.length = Duration::from_secs(number(flag, value)?),
+            "--workload" => options.workload = value.parse()?,
             "--faults" => {
                 let names = value.split(',').filter(|name| !name.is_empty());
                 options.faults = names.map(Fault::from_str).collect::<Result<_, _>>()?;

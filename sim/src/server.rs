@@ -5,6 +5,7 @@
 mod decide;
 mod desk;
 mod disk;
+mod fencing;
 mod loops;
 mod open;
 mod peers;
@@ -69,7 +70,8 @@ pub(crate) struct Running {
     /// The parts that are going to do something anyway.
     planned: BTreeSet<Part>,
     started: Time,
-    heard: BTreeMap<String, Time>,
+    /// When each node's last heartbeat arrived, and when it was sent by the node's clock.
+    heard: BTreeMap<String, (Time, Duration)>,
     attention: Attention,
     desk: Desk,
     watching: Watching,
@@ -334,6 +336,7 @@ impl Turn<'_> {
 
     fn step_loops(&mut self, context: &mut Context) {
         let place = loops::Place {
+            index: self.index,
             member: &self.running.member,
             hub: &self.running.hub,
             wall: self.wall,
@@ -358,6 +361,7 @@ impl Turn<'_> {
     fn look_at_health(&mut self, context: &mut Context) {
         let heartbeats = self.heartbeats(context);
         let place = loops::Place {
+            index: self.index,
             member: &self.running.member,
             hub: &self.running.hub,
             wall: self.wall,
@@ -365,7 +369,12 @@ impl Turn<'_> {
         let Some(loops) = &mut self.running.loops else {
             return;
         };
-        if loops.look_at_health(context, &place, heartbeats) {
+        let sent = self
+            .running
+            .heard
+            .iter()
+            .map(|(node, (_, sent))| (node.clone(), *sent));
+        if loops.fencing.begin(&place, sent) | loops.look_at_health(context, &place, heartbeats) {
             self.plan(context, Part::Driver);
         }
     }
@@ -379,7 +388,7 @@ impl Turn<'_> {
             ..
         } = &mut *self.running;
         let heard = heard.iter();
-        let heard = heard.map(|(node, at)| (node.clone(), at.since(*started)));
+        let heard = heard.map(|(node, (at, _))| (node.clone(), at.since(*started)));
         attention.heartbeats(context.now.since(*started), heard)
     }
 

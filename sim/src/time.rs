@@ -10,8 +10,9 @@ use skiff_api::Millis;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub u64);
 
-/// What the clocks on the walls show when a simulation begins: 2026-01-01T00:00:00Z.
-const EPOCH: Millis = Millis(1_767_225_600_000);
+/// What the clocks on the walls show when a simulation begins: 2026-01-01T00:00:30Z. A full minute, when
+/// CronJobs are due, comes in the middle of a short one.
+const EPOCH: Millis = Millis(1_767_225_630_000);
 
 impl Time {
     /// How long ago an earlier point was; nothing for a later one.

@@ -1,5 +1,7 @@
 //! The objects that clients work on, and what they do next.
 
+pub(crate) mod stack;
+
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object};
 

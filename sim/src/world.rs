@@ -7,13 +7,13 @@ use skiff_api::Revision;
 use crate::agent::Agent;
 use crate::client::Client;
 use crate::context::Context;
-use crate::event::{Event, Turn};
+use crate::event::{Event, Task, Turn};
 use crate::faults::{self, Act, Planned};
 use crate::follow::Follow;
 use crate::invariants::healed::{self, NodeSeen, ServerSeen};
 use crate::message::{Message, Peer};
 use crate::operator::Operator;
-use crate::options::Options;
+use crate::options::{Options, Workload};
 use crate::server::Server;
 use crate::time::{Time, millis};
 
@@ -147,15 +147,10 @@ impl World {
                 }
             }
             Event::Agent { agent, life, task } => {
-                if let Some(one) = self.agents.get_mut(agent).filter(|one| one.is_life(life)) {
-                    one.run(context, task);
-                }
+                self.run_agent(agent, life, task);
             }
-            Event::StartAgent(index) => {
-                if let Some(agent) = self.agents.get_mut(index) {
-                    agent.start(context);
-                }
-            }
+            Event::StartAgent(index) => self.on_agent(index, Agent::start),
+            Event::Watchdog(index) => self.on_agent(index, Agent::watch),
             Event::Client { client, turn } => {
                 if let Some(client) = self.clients.get_mut(client) {
                     client.turn(context, turn);
@@ -166,6 +161,25 @@ impl World {
             Event::Operator => self.operator.turn(context, &mut self.servers),
             Event::Look => self.look(),
         }
+    }
+
+    fn run_agent(&mut self, index: usize, life: u64, task: Task) {
+        let may_start = matches!(task, Task::Step(_));
+        if let Some(agent) = self.agents.get_mut(index).filter(|one| one.is_life(life)) {
+            agent.run(&mut self.context, task);
+        }
+        if may_start && self.context.options.workload == Workload::Stack {
+            self.context.witness.nodes_run(&self.nodes());
+        }
+    }
+
+    fn nodes(&self) -> Vec<NodeSeen> {
+        let nodes = self.agents.iter().map(|agent| NodeSeen {
+            name: agent.name.clone(),
+            is_on: agent.is_on,
+            sights: agent.sights(),
+        });
+        nodes.collect()
     }
 
     fn deliver(&mut self, from: Peer, to: Peer, message: Message) {
@@ -371,13 +385,7 @@ impl World {
                 state: member.state(),
             })
         });
-        let nodes = self.agents.iter().map(|agent| NodeSeen {
-            name: agent.name.clone(),
-            is_on: agent.is_on,
-            sights: agent.sights(),
-        });
-        let (servers, nodes): (Vec<_>, Vec<_>) = (servers.collect(), nodes.collect());
-        healed::check(&servers, &nodes).err()
+        healed::check(&servers.collect::<Vec<_>>(), &self.nodes()).err()
     }
 
     fn check_watches(&mut self, revision: Revision) {

@@ -2,10 +2,10 @@
 //! two hundred seeds, by a sentence that it violates.
 
 use skiff_sim::invariants::{
-    acknowledged, agreement, alive, healed, leaders, linearizable, placement, revisions, silence,
-    watches,
+    acknowledged, agreement, alive, budget, claims, fenced, healed, indexes, leaders, linearizable,
+    order, placement, priorities, revisions, schedule, silence, watches,
 };
-use skiff_sim::{Fault, Mutation, Options, simulate};
+use skiff_sim::{Fault, Mutation, Options, Workload, simulate};
 
 /// Seeds that a mistake may hide in.
 const SEEDS: std::ops::RangeInclusive<u64> = 1..=200;
@@ -17,9 +17,14 @@ fn is_noticed(mutation: Mutation, by: &[&str]) {
 
 /// The same where only some faults happen.
 fn is_noticed_among(faults: &[Fault], mutation: Mutation, by: &[&str]) {
+    is_noticed_in(Workload::Shop, faults, mutation, by);
+}
+
+fn is_noticed_in(workload: Workload, faults: &[Fault], mutation: Mutation, by: &[&str]) {
     let found = SEEDS.into_iter().find_map(|seed| {
         let options = Options {
             mutation: Some(mutation),
+            workload,
             faults: faults.to_vec(),
             ..Options::short(seed)
         };
@@ -124,4 +129,74 @@ fn a_silent_node_keeps_its_pods_for_as_long_as_they_tolerate_it() {
 #[test]
 fn a_loop_at_work_hears_wake_ups() {
     is_noticed(Mutation::ForgetWakeUp, &[healed::SENTENCE]);
+}
+
+#[test]
+fn a_lease_must_end() {
+    is_noticed_in(
+        Workload::Stack,
+        &[Fault::Partition],
+        Mutation::IgnoreLease,
+        &[fenced::SENTENCE],
+    );
+}
+
+#[test]
+fn an_eviction_needs_its_budget_as_a_guard() {
+    is_noticed_in(
+        Workload::Stack,
+        &[Fault::SlowDisk],
+        Mutation::EvictUnguarded,
+        &[budget::SENTENCE],
+    );
+}
+
+#[test]
+fn completed_indexes_must_be_remembered() {
+    is_noticed_in(
+        Workload::Stack,
+        &[],
+        Mutation::ForgetIndexes,
+        &[indexes::SENTENCE],
+    );
+}
+
+#[test]
+fn the_last_time_of_a_cron_job_must_be_remembered() {
+    is_noticed_in(
+        Workload::Stack,
+        &[],
+        Mutation::ForgetSchedule,
+        &[schedule::SENTENCE],
+    );
+}
+
+#[test]
+fn a_stateful_set_must_wait_for_its_pods() {
+    is_noticed_in(
+        Workload::Stack,
+        &[],
+        Mutation::ForgetOrder,
+        &[order::SENTENCE],
+    );
+}
+
+#[test]
+fn a_bound_volume_is_not_free() {
+    is_noticed_in(
+        Workload::Stack,
+        &[],
+        Mutation::ForgetClaims,
+        &[claims::SENTENCE],
+    );
+}
+
+#[test]
+fn equals_must_not_preempt_each_other() {
+    is_noticed_in(
+        Workload::Stack,
+        &[],
+        Mutation::PreemptEquals,
+        &[priorities::SENTENCE],
+    );
 }

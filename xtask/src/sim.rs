@@ -8,7 +8,8 @@ const SEEDS: u64 = 1000;
 /// Small clusters for a short time: a thousand of them find more than one large one.
 const SIZE: [&str; 4] = ["--nodes", "5", "--seconds", "60"];
 
-/// Runs `--seeds N` seeds from `--from N` on; other arguments go to `skiff sim`.
+/// Runs `--seeds N` seeds from `--from N` on; half of them with each workload; other arguments go to
+/// `skiff sim` instead.
 ///
 /// # Errors
 /// An argument makes no sense, the build fails, or an invariant was violated.
@@ -34,11 +35,21 @@ pub(crate) fn sim(args: &[String]) -> Done {
         "--package",
         "skiff",
     ]))?;
-    let range = format!("{from}..{}", from.saturating_add(seeds));
-    let binary = tools::skiff_binary();
-    let mut sim = command(&binary.to_string_lossy(), ["sim", "--seeds", &range]);
-    if others.is_empty() {
-        sim.args(SIZE);
+    let (end, binary) = (from.saturating_add(seeds), tools::skiff_binary());
+    let simulate = |range: std::ops::Range<u64>| {
+        command(
+            &binary.to_string_lossy(),
+            ["sim", "--seeds", &format!("{range:?}")],
+        )
+    };
+    if !others.is_empty() {
+        return run(simulate(from..end).args(others));
     }
-    run(sim.args(others))
+    let middle = from + (end - from) / 2;
+    for (range, workload) in [(from..middle, "shop"), (middle..end, "stack")] {
+        if !range.is_empty() {
+            run(simulate(range).args(SIZE).args(["--workload", workload]))?;
+        }
+    }
+    Ok(())
 }

@@ -1,7 +1,7 @@
 //! `skiff sim`: which clusters are simulated.
 
 use clap::Args;
-use skiff_sim::{Fault, Mutation};
+use skiff_sim::{Fault, Mutation, Workload};
 
 /// `skiff sim`.
 #[derive(Clone, Debug, Args)]
@@ -28,7 +28,10 @@ pub(crate) struct SimArgs {
     #[arg(long, value_name = "N", conflicts_with = "minutes",
         value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub seconds: Option<u64>,
-    /// The faults that may happen: crash, partition, loss, reorder, slow-disk, torn-write, disk-full, clock, pause, transfer, replace
+    /// What runs: shop, or stack, which adds StatefulSets, Jobs, claims, budgets and priorities
+    #[arg(long, value_name = "NAME", default_value_t = Workload::Shop)]
+    pub workload: Workload,
+    /// The faults that may happen: crash, partition, loss, reorder, slow-disk, torn-write, disk-full, clock, pause, transfer, replace, restart
     #[arg(long, value_name = "FAULT", value_delimiter = ',', default_values_t = Fault::ALL)]
     pub faults: Vec<Fault>,
     /// Show all that happens, not only what led to a failure; needs --seed

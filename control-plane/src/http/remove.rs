@@ -6,9 +6,8 @@ use http::StatusCode;
 use serde_json::{Map, Value};
 use skiff_api::{Cause, Key, Kind, Object, Reason, Status, Subresource};
 use skiff_engine::admit::{DeleteOptions, Deletion};
-use skiff_engine::budget::{Budgets, Exhausted};
+use skiff_engine::budget::{self, Exhausted};
 use skiff_engine::ownership::Writer;
-use skiff_engine::plan::disrupted;
 use skiff_engine::webhook::Operation;
 use skiff_engine::{Outcome, State, Write, admit};
 
@@ -164,7 +163,19 @@ enum Plan {
 }
 
 async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, Refused> {
-    call.authorize_change(Change::Delete(old), state)?;
+    if let Err(denied) = call.authorize_change(Change::Delete(old), state) {
+        // A node that confirms a pod's end again may meet its successor of the same name.
+        let is_other = wish
+            .options
+            .uid
+            .as_deref()
+            .is_some_and(|uid| uid != old.meta().uid.as_str());
+        return Err(if is_other {
+            Status::not_found(old.kind(), &old.key().name).into()
+        } else {
+            denied
+        });
+    }
     let deletion = admit::delete(old, &wish.options, &call.admission(state, Writer::Skiff))?;
     // Webhooks see an eviction as the creation of an Eviction.
     if call.target.subresource.is_none()
@@ -173,33 +184,21 @@ async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<P
         let old = call.target.of.internal().read(old);
         call.warn(review.both(&old, &mut Value::Null).await?);
     }
-    let is_eviction = call.target.subresource == Some(Subresource::Eviction);
-    let mut budgets = Budgets::new(state);
-    if is_eviction {
-        budgets.take(old).map_err(|why| over_budget(&why))?;
-    }
-    let write = |write| {
-        Plan::Write(match is_eviction {
-            true => budgets.charge(
-                disrupted(
-                    write,
-                    "EvictionByEvictionAPI",
-                    "Eviction API: evicting",
-                    now(),
-                ),
-                now(),
-            ),
-            false => write,
-        })
+    let (mut write, result) = match deletion {
+        Deletion::Unchanged(object) => return Ok(Plan::Done(Deleted::Marked(object))),
+        Deletion::Now => (Write::remove(old), Deleted::Gone(old.clone())),
+        Deletion::Mark(new) => (
+            Write::replace(old, new.clone()),
+            Deleted::Marked(new.with_revision(old.revision())),
+        ),
     };
-    Ok(match deletion {
-        Deletion::Unchanged(object) => Plan::Done(Deleted::Marked(object)),
-        Deletion::Now if wish.dry_run => Plan::Done(Deleted::Gone(old.clone())),
-        Deletion::Mark(new) if wish.dry_run => {
-            Plan::Done(Deleted::Marked(new.with_revision(old.revision())))
-        }
-        Deletion::Now => write(Write::remove(old)),
-        Deletion::Mark(new) => write(Write::replace(old, new)),
+    if call.target.subresource == Some(Subresource::Eviction) {
+        write = budget::evict(state, old, write, now()).map_err(|why| over_budget(&why))?;
+    }
+    Ok(if wish.dry_run {
+        Plan::Done(result)
+    } else {
+        Plan::Write(write)
     })
 }
 

@@ -57,8 +57,7 @@ pub(crate) fn delete(
 
 /// Adds the condition `DisruptionTarget` to a deletion that leaves the pod in the state. A Job's failure
 /// policy tells by it that the pod is not to blame.
-#[must_use]
-pub fn disrupted(deletion: Write, reason: &str, message: &str, now: Millis) -> Write {
+pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Millis) -> Write {
     let Write::Put { expect, object } = deletion else {
         return deletion;
     };

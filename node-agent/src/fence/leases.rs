@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use skiff_api::fence::{Grant, LEASE};
 
+/// A container starts only with so much of its lease left.
+const START_WITHIN: Duration = Duration::from_secs(3);
+
 /// The ends of the leases that this agent was granted, by the pods' uids.
 #[derive(Clone, Debug, Default)]
 pub struct Leases(BTreeMap<String, Duration>);
@@ -31,6 +34,12 @@ impl Leases {
     #[must_use]
     pub fn end(&self, uid: &str) -> Option<Duration> {
         self.0.get(uid).copied()
+    }
+
+    /// Whether a container of a pod may start.
+    #[must_use]
+    pub fn admits(&self, uid: &str, now: Duration) -> bool {
+        self.end(uid) > Some(now + START_WITHIN)
     }
 
     /// Forgets the leases that have ended, but for those that `keep` names.

@@ -11,16 +11,17 @@ use skiff_api::{BACK_WITHIN, Key, Kind, Millis};
 use skiff_node_agent::memory::Failures;
 use skiff_node_agent::node::Facts;
 use skiff_node_agent::pod::Pods;
-use skiff_node_agent::runtime::simulated::{Images, SimRuntime};
+use skiff_node_agent::runtime::simulated::{Images, Program, SimRuntime};
 use skiff_node_agent::sight::is_running;
 use skiff_store::watch::Interest;
 
-use super::{Agent, Asked, Brain, Keeper, Statuses, name, stagger};
+use super::{Agent, Asked, Brain, Keeper, Leases, Statuses, Turn, Watchdog, name, stagger};
 use crate::context::Context;
 use crate::event::Task;
 use crate::follow::Follow;
 use crate::message::{Call, Peer};
 use crate::time::Time;
+use crate::workload::stack::{BATCH, BATCH_RUNS};
 
 /// What a node gives: enough for all pods of a simulation on a few nodes.
 const CPUS: u32 = 4;
@@ -28,9 +29,11 @@ const MEMORY_BYTES: u64 = 8 << 30;
 const DISK_BYTES: u64 = 100 << 30;
 const PODS: u32 = 110;
 /// Within what time an agent that ends in order says that it will be back. Some take longer.
-const GRACE: &str = "8s";
+const GRACE: Duration = Duration::from_secs(8);
+/// How long an agent that ends waits for the servers to take its word.
+const FAREWELL_MAX: Duration = Duration::from_secs(3);
 /// What a process exits with whose machine lost its power.
-const KILLED: i64 = 137;
+pub(super) const KILLED: i64 = 137;
 
 impl Agent {
     /// A machine that is on, with an engine and no agent.
@@ -42,6 +45,15 @@ impl Agent {
         let runtime = SimRuntime::new(&name, Arc::new(engine.clone()), Images::All, move || {
             Millis(reading.load(Ordering::Relaxed))
         });
+        let log = String::new();
+        runtime.program(
+            BATCH,
+            Program::Exit {
+                after: BATCH_RUNS,
+                code: 0,
+                log,
+            },
+        );
         let last = u8::try_from(index + 1).unwrap_or(u8::MAX);
         Self {
             index,
@@ -62,6 +74,7 @@ impl Agent {
                 machine_id: String::new(),
                 boot_id: String::new(),
             },
+            watchdog: Watchdog::default(),
             name,
             life: 0,
             is_on: true,
@@ -71,10 +84,15 @@ impl Agent {
 
     /// Starts the agent, and the machine if it is off.
     pub(crate) fn start(&mut self, context: &mut Context) {
-        if self.brain.is_some() {
+        if self.is_ending() {
+            self.crash(context);
+        } else if self.brain.is_some() {
             return;
         }
-        self.is_on = true;
+        if !std::mem::replace(&mut self.is_on, true) {
+            self.watchdog = Watchdog::boot(context.now);
+        }
+        self.watchdog.take_over(context, self.index);
         self.life += 1;
         let server = context.rng.index(context.options.servers);
         let me = Peer::Agent(self.index);
@@ -90,6 +108,8 @@ impl Agent {
             last_pass: context.now,
             server,
             asked: BTreeMap::new(),
+            leases: Leases::default(),
+            is_ending: false,
             keeper: Keeper::new(self.index, &self.name, server),
             follow: Follow::new(me, pods_here, server),
         }));
@@ -105,18 +125,23 @@ impl Agent {
         }
     }
 
-    /// Ends the agent in order: its last word is when it will be back. Nobody waits for an answer.
+    /// Ends the agent in order: its last word is when it will be back.
     pub(crate) fn end(&mut self, context: &mut Context) {
         if let Some(mut turn) = self.turn() {
-            let patch = json!({"metadata": {"annotations": {BACK_WITHIN: GRACE}}});
+            let patch = json!({"metadata": {"annotations": {BACK_WITHIN: format!("{GRACE:?}")}}});
             let call = Call::Patch {
                 key: Key::cluster(Kind::Node, turn.name),
                 patch,
                 status: false,
             };
-            turn.ask(context, call, Asked::Node);
-            self.crash(context);
+            turn.brain.is_ending = true;
+            turn.ask(context, call, Asked::Farewell);
+            context.after(FAREWELL_MAX, turn.event(Task::End));
         }
+    }
+
+    pub(super) fn is_ending(&self) -> bool {
+        self.brain.as_ref().is_some_and(|brain| brain.is_ending)
     }
 
     /// Kills the agent; what runs goes on.
@@ -141,5 +166,15 @@ impl Agent {
             }
         }
         context.say(format_args!("{} lost its power", self.name));
+    }
+}
+
+impl Turn<'_> {
+    /// Takes the answer to the farewell, and ends.
+    pub(super) fn leave(&mut self, context: &mut Context, is_taken: bool) {
+        if is_taken {
+            self.change_leases(context, |leases, now| leases.extend(GRACE, now));
+        }
+        context.after(Duration::ZERO, self.event(Task::End));
     }
 }

@@ -9,6 +9,7 @@ use skiff_api::{Key, Kind};
 use skiff_node_agent::allowance::Allowance;
 use skiff_node_agent::blueprint::{self, Found};
 use skiff_node_agent::env;
+use skiff_node_agent::fence::is_fenced;
 use skiff_node_agent::fields::Place;
 use skiff_node_agent::memory::{Failure, FailureKind, WHOLE_POD};
 use skiff_node_agent::plan::Action;
@@ -21,6 +22,7 @@ use super::{Asked, PASS_GAP, Turn, now};
 use crate::context::Context;
 use crate::event::Task;
 use crate::message::Call;
+use crate::workload::stack::{BATCH, BATCH_RUNS};
 
 /// Work under way.
 pub(super) struct Flight {
@@ -85,7 +87,7 @@ impl Turn<'_> {
             self.ask(context, call, Asked::Deletion(Arc::clone(uid)));
             return;
         }
-        let done = self.carry_out(&mut flight, &action);
+        let done = self.carry_out(context, &mut flight, &action);
         let (name, pod) = (self.name, &flight.sight.pod);
         context.say(format_args!(
             "{name} {pod} {} {}",
@@ -115,7 +117,12 @@ impl Turn<'_> {
         }
     }
 
-    fn carry_out(&mut self, flight: &mut Flight, action: &Action) -> Result<(), Stopped> {
+    fn carry_out(
+        &mut self,
+        context: &mut Context,
+        flight: &mut Flight,
+        action: &Action,
+    ) -> Result<(), Stopped> {
         let runtime = self.runtime;
         match action {
             Action::StartSandbox { attempt } => {
@@ -126,7 +133,7 @@ impl Turn<'_> {
                 self.brain.failures.clear(&pod.pod.uid, WHOLE_POD);
                 Ok(())
             }
-            Action::StartContainer { name, attempt } => self.start(flight, name, *attempt),
+            Action::StartContainer { name, attempt } => self.start(context, flight, name, *attempt),
             Action::Resize { id, resources } => {
                 Ok(now(runtime.resize_container(id, resources)).ok_or(Stopped::Runtime)??)
             }
@@ -146,7 +153,13 @@ impl Turn<'_> {
         }
     }
 
-    fn start(&mut self, flight: &Flight, name: &str, attempt: u32) -> Result<(), Stopped> {
+    fn start(
+        &mut self,
+        context: &mut Context,
+        flight: &Flight,
+        name: &str,
+        attempt: u32,
+    ) -> Result<(), Stopped> {
         let pod = flight.pod.as_ref().ok_or(Stopped::Runtime)?;
         let wire = pod.container(name).ok_or(Stopped::Runtime)?;
         let sandbox = flight.sandbox.as_ref().ok_or(Stopped::Runtime)?;
@@ -171,6 +184,12 @@ impl Turn<'_> {
         };
         let spec = blueprint::container(pod, wire, attempt, found).map_err(|err| config(&err))?;
         let id = now(self.runtime.create_container(&spec)).ok_or(Stopped::Runtime)??;
+        if is_fenced(pod) && !self.admit(context, &pod.pod.uid) {
+            return Err(Stopped::Runtime);
+        }
+        if wire.image.as_deref() == Some(BATCH) {
+            context.after(BATCH_RUNS, self.event(Task::Wake));
+        }
         now(self.runtime.start_container(&id)).ok_or(Stopped::Runtime)??;
         self.brain.failures.clear(&pod.pod.uid, name);
         Ok(())

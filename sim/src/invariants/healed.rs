@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::{Kind, Object, Uid};
+use skiff_api::{Kind, Object, Uid, json};
 use skiff_engine::State;
 use skiff_node_agent::sight::{Sights, is_running};
 
@@ -50,23 +50,23 @@ pub(crate) fn check(servers: &[Option<ServerSeen>], nodes: &[NodeSeen]) -> Judge
         .filter(|node| node.is_on)
         .map(|node| node.name.as_str())
         .collect();
-    let wanted = deployments(state).map_err(|why| format!("{why}; pods:{}", pods(state)))?;
+    let wanted = jobs(state)
+        .and_then(|()| workloads(state))
+        .map_err(|why| format!("{why}; pods:{}", pods(state)))?;
     let mut bound: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let mut counts: BTreeMap<Uid, u64> = BTreeMap::new();
-    for pod in state.list(Kind::Pod, None) {
+    let has_ended = |pod: &Object| pod.pod().is_some_and(|view| view.phase.is_terminal());
+    for pod in state.list(Kind::Pod, None).filter(|pod| !has_ended(pod)) {
         if let Some(node) = settled(pod, &live)? {
             bound
                 .entry(node)
                 .or_default()
                 .insert(pod.meta().uid.as_str());
-            let deployment = grandparent(state, pod)?;
-            *counts.entry(deployment).or_default() += 1;
+            *counts.entry(workload_of(state, pod)?).or_default() += 1;
         }
     }
     if counts != wanted {
-        return Err(format!(
-            "pods per Deployment are {counts:?}, not {wanted:?}"
-        ));
+        return Err(format!("pods per workload are {counts:?}, not {wanted:?}"));
     }
     for node in nodes.iter().filter(|node| node.is_on) {
         runs_exactly(node, bound.get(node.name.as_str()))?;
@@ -96,11 +96,30 @@ fn servers_agree(servers: &[Option<ServerSeen>]) -> Result<&State, String> {
     }
 }
 
-/// The Deployments and how many pods each should have; all of them must say that they have them.
-fn deployments(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
+/// Whether all Jobs have ended.
+fn jobs(state: &State) -> Judgement {
+    let has_ended = |job: &Value| {
+        ["Complete", "Failed"]
+            .iter()
+            .any(|end| json::condition(job, end).is_some())
+    };
+    match state
+        .list(Kind::Job, None)
+        .find(|job| !has_ended(&job.to_value()))
+    {
+        Some(job) => Err(format!("{} has not ended", job.key())),
+        None => Ok(()),
+    }
+}
+
+/// The Deployments and StatefulSets, and how many pods each should have; all must say that they have them.
+fn workloads(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
     let mut wanted = BTreeMap::new();
-    for deployment in state.list(Kind::Deployment, None) {
-        let value = deployment.to_value();
+    for workload in state
+        .list(Kind::Deployment, None)
+        .chain(state.list(Kind::StatefulSet, None))
+    {
+        let value = workload.to_value();
         let number = |path: &str| value.pointer(path).and_then(Value::as_u64).unwrap_or(0);
         let replicas = number("/spec/replicas");
         let told = [
@@ -114,15 +133,15 @@ fn deployments(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
                 let found = number(path);
                 return Err(format!(
                     "{} wants {replicas} replicas, {path} is {found}",
-                    deployment.key()
+                    workload.key()
                 ));
             }
         }
         if number("/status/observedGeneration") != number("/metadata/generation") {
-            return Err(format!("{} was not looked at yet", deployment.key()));
+            return Err(format!("{} was not looked at yet", workload.key()));
         }
         if replicas > 0 {
-            wanted.insert(deployment.meta().uid.clone(), replicas);
+            wanted.insert(workload.meta().uid.clone(), replicas);
         }
     }
     Ok(wanted)
@@ -173,10 +192,13 @@ fn settled<'a>(pod: &'a Object, live: &BTreeSet<&str>) -> Result<Option<&'a str>
     Ok(Some(node))
 }
 
-/// The Deployment that a pod is for.
-fn grandparent(state: &State, pod: &Object) -> Result<Uid, String> {
+/// The Deployment or StatefulSet that a pod is for.
+fn workload_of(state: &State, pod: &Object) -> Result<Uid, String> {
     let nobody = || format!("{} belongs to nobody", pod.key());
     let owner = pod.meta().controller().ok_or_else(nobody)?;
+    if owner.served_kind() == Some(Kind::StatefulSet) {
+        return Ok(owner.uid.clone());
+    }
     let sets = state.list(Kind::ReplicaSet, Some(&pod.key().namespace));
     let mut sets = sets.filter(|set| set.meta().uid == owner.uid);
     let set = sets.next().ok_or_else(nobody)?;

@@ -8,6 +8,7 @@ use skiff_api::{Key, Kind, Object};
 use skiff_engine::{Change, State};
 
 use super::Judgement;
+use super::objects::Deletion;
 use crate::time::Time;
 
 /// The sentence.
@@ -51,17 +52,12 @@ impl Silence {
 
     /// Something changed; `state` is the one after the whole command.
     pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> Judgement {
-        let (Some(was), Some(is)) = (&change.was, &change.now) else {
-            return Ok(());
-        };
-        let is_new = was.meta().deletion.is_none() && is.meta().deletion.is_some();
-        if !is_new || is.kind() != Kind::Pod {
-            return Ok(());
-        }
-        if is_evicted(is) {
-            self.judge_eviction(was, now)
-        } else {
-            judge_choice(state, was)
+        match Deletion::of(change) {
+            Some(one) if one.reason == "DeletionByTaintManager" => {
+                self.judge_eviction(one.pod, now)
+            }
+            Some(one) if !one.is_voluntary() => judge_choice(state, one.pod),
+            _ => Ok(()),
         }
     }
 
@@ -78,15 +74,6 @@ impl Silence {
             )),
         }
     }
-}
-
-fn is_evicted(pod: &Object) -> bool {
-    let value = pod.to_value();
-    let conditions = value
-        .pointer("/status/conditions")
-        .and_then(Value::as_array);
-    let mut conditions = conditions.into_iter().flatten();
-    conditions.any(|condition| condition["reason"] == "DeletionByTaintManager")
 }
 
 /// A pod that is back and well must not go while another one stays that was made in its place.

@@ -6,7 +6,7 @@ use skiff_api::{Kind, Object, Reason, Status};
 use skiff_engine::admit::{self, DeleteOptions, Deletion};
 use skiff_engine::ownership::Writer;
 use skiff_engine::patch::{self, Dialect};
-use skiff_engine::{State, Write};
+use skiff_engine::{State, Write, budget};
 
 use crate::message::Call;
 
@@ -23,6 +23,7 @@ pub(super) enum Decision {
 /// # Errors
 /// What the API would answer.
 pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<Decision, Status> {
+    let now = stamp.at;
     let request = admit::Request {
         state,
         stamp,
@@ -56,13 +57,16 @@ pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<
             let options = at_once
                 .as_ref()
                 .map(|uid| json!({"gracePeriodSeconds": 0, "preconditions": {"uid": uid}}));
-            let options = DeleteOptions::parse(&options.unwrap_or(Value::Null))?;
-            let old = find(state, key)?;
-            Ok(match admit::delete(old, &options, &request)? {
-                Deletion::Unchanged(object) => Decision::Nothing(object),
-                Deletion::Now => Decision::Write(Write::remove(old)),
-                Deletion::Mark(new) => Decision::Write(Write::replace(old, new)),
-            })
+            delete(find(state, key)?, &options.unwrap_or(Value::Null), &request)
+        }
+        Call::Evict(key) => {
+            let pod = find(state, key)?;
+            match delete(pod, &Value::Null, &request)? {
+                Decision::Write(deletion) => budget::evict(state, pod, deletion, now)
+                    .map(Decision::Write)
+                    .map_err(|why| Status::failure(Reason::TooManyRequests, why.to_string())),
+                nothing @ Decision::Nothing(_) => Ok(nothing),
+            }
         }
         Call::Get(_) | Call::List(_) | Call::Watch(..) => Err(Status::failure(
             Reason::BadRequest,
@@ -88,6 +92,16 @@ fn create(kind: Kind, value: Value, request: &admit::Request<'_>) -> Result<Deci
         return Err(Status::already_exists(kind, &object.key().name));
     }
     Ok(Decision::Write(Write::create(object)))
+}
+
+fn delete(old: &Object, options: &Value, request: &admit::Request<'_>) -> Result<Decision, Status> {
+    Ok(
+        match admit::delete(old, &DeleteOptions::parse(options)?, request)? {
+            Deletion::Unchanged(object) => Decision::Nothing(object),
+            Deletion::Now => Decision::Write(Write::remove(old)),
+            Deletion::Mark(new) => Decision::Write(Write::replace(old, new)),
+        },
+    )
 }
 
 fn change(old: &Object, new: Object) -> Decision {

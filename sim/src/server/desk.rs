@@ -156,6 +156,9 @@ impl Desk {
         let state = place.member.state();
         let decided = decide(&request.call, &state, Stamp::draw(&mut stamper));
         let write = match decided {
+            Ok(Decision::Write(write)) if context.makes(Mutation::EvictUnguarded) => {
+                write.parts().next().unwrap_or(&write).clone()
+            }
             Ok(Decision::Write(write)) => write,
             Ok(Decision::Nothing(object)) => {
                 context.answer(place.index, from, id, Ok(answer(object)));
@@ -340,6 +343,7 @@ fn read(call: &Call, state: &State) -> Result<Answer, Refusal> {
         | Call::Update(..)
         | Call::Patch { .. }
         | Call::Delete { .. }
+        | Call::Evict(_)
         | Call::Watch(..) => return Err(Refusal::No(400)),
     };
     Ok(Answer {

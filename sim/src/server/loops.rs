@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
-use skiff_api::{Millis, Object, Revision};
+use skiff_api::{Millis, Revision};
 use skiff_control_plane::loops::{self, Keys, Pass};
 use skiff_engine::plan::{Controller, Heartbeats, controllers, node_health};
 use skiff_engine::schedule::Cluster;
@@ -12,12 +11,21 @@ use skiff_engine::{Expect, Stamper, State, Write};
 use skiff_store::raft::member::{Member, WriteTicket};
 use skiff_store::watch::{Interest, Watch, WatchHub};
 
+use super::fencing::Fencing;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::time::Time;
 
 /// How old the state is that a careless scheduler looks at.
 const STALE_MICROS: u64 = 400_000;
+
+/// The mistakes that controllers can make, by their names.
+const MISREADINGS: [(&str, Mutation); 4] = [
+    ("job", Mutation::ForgetIndexes),
+    ("cron_job", Mutation::ForgetSchedule),
+    ("stateful_set", Mutation::ForgetOrder),
+    ("volume_claim", Mutation::ForgetClaims),
+];
 
 /// The loops of one leader, in one of its terms.
 #[derive(Debug)]
@@ -26,6 +34,7 @@ pub(super) struct Loops {
     wake: Option<Watch>,
     resync_at: Time,
     scheduling: Option<Scheduling>,
+    pub(super) fencing: Fencing,
     health: Option<WriteTicket>,
     /// For how long its server had been listening when it began to lead.
     since: std::time::Duration,
@@ -49,6 +58,7 @@ struct Scheduling {
 
 /// What a step of the loops sees of its server.
 pub(super) struct Place<'a> {
+    pub(super) index: usize,
     pub(super) member: &'a Member,
     pub(super) hub: &'a WatchHub,
     /// What its clock shows.
@@ -67,6 +77,7 @@ impl Loops {
             wake: None,
             resync_at: context.now,
             scheduling: None,
+            fencing: Fencing::default(),
             health: None,
             since: since + loops::RECONNECT,
             earlier: BTreeMap::new(),
@@ -76,7 +87,7 @@ impl Loops {
     /// Does all that can be done now. Returns whether writes were proposed.
     pub(super) fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
         self.wake(context, place);
-        let mut proposed = false;
+        let mut proposed = self.fencing.step(context, place);
         for runner in &mut self.runners {
             proposed |= runner.step(context, place);
         }
@@ -154,10 +165,10 @@ impl Loops {
         }
         let heartbeats = loops::heard_since(heartbeats, self.since);
         let mut stamper = Stamper::new(place.wall, context.rng.draw());
-        let mut state = place.member.state();
-        if context.makes(Mutation::ForgetTolerations) {
-            state = impatient(&state);
-        }
+        let state = place.member.state();
+        let state = context
+            .misreads(Mutation::ForgetTolerations, &state)
+            .unwrap_or(state);
         let plan = node_health(&state, &heartbeats, &mut stamper);
         if plan.writes.is_empty() {
             return false;
@@ -186,6 +197,12 @@ impl Runner {
         }
         let mut stamper = Stamper::new(place.wall, context.rng.draw());
         let state = place.member.state();
+        let own = MISREADINGS
+            .iter()
+            .find(|(name, _)| *name == self.controller.name);
+        let state = own
+            .and_then(|(_, mistake)| context.misreads(*mistake, &state))
+            .unwrap_or(state);
         let mut pass = Pass::plan(&self.controller, &state, keys, &mut stamper);
         for (key, delay) in pass.again.drain(..) {
             self.keys.add_at(key, context.now + delay);
@@ -240,10 +257,11 @@ impl Scheduling {
         self.scheduler.catch_up();
         let state = place.member.state();
         let careless = stale.is_some();
-        let seen = stale.unwrap_or_else(|| state.clone());
-        if careless {
-            self.scheduler.cluster = Cluster::read(&seen);
+        let wrong = stale.or_else(|| context.misreads(Mutation::PreemptEquals, &state));
+        if let Some(wrong) = &wrong {
+            self.scheduler.cluster = Cluster::read(wrong);
         }
+        let seen = wrong.unwrap_or_else(|| state.clone());
         let mut stamper = Stamper::new(place.wall, context.rng.draw());
         let Some(mut writes) = self.scheduler.place(&seen, &mut stamper) else {
             return false;
@@ -264,21 +282,6 @@ impl Scheduling {
         }
         true
     }
-}
-
-/// The same state, but for what its pods tolerate.
-fn impatient(state: &State) -> State {
-    let objects = state.objects().map(|object| {
-        let mut value = object.to_value();
-        let tolerations = value.pointer_mut("/spec/tolerations");
-        let tolerations = tolerations.and_then(Value::as_array_mut);
-        for toleration in tolerations.into_iter().flatten() {
-            toleration["tolerationSeconds"] = 0.into();
-        }
-        let changed = Object::from_value(value).unwrap_or_else(|_| object.clone());
-        changed.with_revision(object.revision())
-    });
-    State::restore(state.revision(), objects)
 }
 
 /// Makes a write succeed whatever is there.

@@ -107,15 +107,15 @@ impl Turn<'_> {
                 let desk = &mut self.running.desk;
                 desk.hand_on(context, self.index, response.id, response.answer);
             }
-            Message::Beat => {
+            Message::Beat(sent) => {
                 if let Peer::Agent(node) = from {
                     let name = crate::agent::name(node);
                     context.witness.heard(context.now, &name);
-                    self.running.heard.insert(name, context.now);
+                    self.running.heard.insert(name, (context.now, sent));
                 }
             }
-            // Servers watch nothing.
-            Message::Watch { .. } => {}
+            // These are for agents and clients.
+            Message::Watch { .. } | Message::Grant(_) => {}
         }
     }
 }

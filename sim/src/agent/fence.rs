@@ -1,0 +1,116 @@
+//! A node's side of fencing: the agent's real leases, and a watchdog that outlives the agent.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_api::fence::LEASE;
+pub(super) use skiff_node_agent::fence::Leases;
+use skiff_node_agent::fence::is_fenced;
+use skiff_node_agent::sight::is_running;
+
+use super::start::KILLED;
+use super::{Agent, PASS_GAP, Turn};
+use crate::context::Context;
+use crate::event::Event;
+use crate::mutation::Mutation;
+use crate::time::Time;
+
+/// The watchdog kills so many milliseconds after the end of a lease at most.
+const LATE: u64 = 300;
+
+/// The watchdog of a machine, since its start.
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    booted: Time,
+    /// When the containers of each pod are killed, on the machine's clock.
+    ends: BTreeMap<Arc<str>, Duration>,
+}
+
+impl Watchdog {
+    pub(super) const fn boot(now: Time) -> Self {
+        Self {
+            booted: now,
+            ends: BTreeMap::new(),
+        }
+    }
+
+    /// The time since the machine started.
+    pub(super) const fn clock(&self, context: &Context) -> Duration {
+        context.now.since(self.booted)
+    }
+
+    /// A new agent takes back what its predecessor has added at its farewell.
+    pub(super) fn take_over(&mut self, context: &mut Context, node: usize) {
+        let last = self.clock(context) + LEASE;
+        for (uid, end) in self.ends.clone() {
+            self.hold(context, node, uid, end.min(last));
+        }
+    }
+
+    fn hold(&mut self, context: &mut Context, node: usize, uid: Arc<str>, end: Duration) {
+        if self.ends.insert(uid, end) != Some(end) {
+            let delay = end.saturating_sub(self.clock(context)) + context.some_millis(0, LATE);
+            context.after(delay, Event::Watchdog(node));
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// Changes the leases, and tells the watchdog.
+    pub(super) fn change_leases(
+        &mut self,
+        context: &mut Context,
+        change: impl FnOnce(&mut Leases, Duration),
+    ) {
+        change(&mut self.brain.leases, self.watchdog.clock(context));
+        let fenced = self.brain.pods.iter().filter(|(_, pod)| is_fenced(pod));
+        for uid in fenced.map(|(uid, _)| Arc::clone(uid)).collect::<Vec<_>>() {
+            self.guard(context, &uid);
+        }
+    }
+
+    /// Puts a pod whose container is about to start under its lease. Returns whether it has one.
+    pub(super) fn admit(&mut self, context: &mut Context, uid: &Arc<str>) -> bool {
+        self.guard(context, uid);
+        self.brain.leases.admits(uid, self.watchdog.clock(context))
+    }
+
+    fn guard(&mut self, context: &mut Context, uid: &Arc<str>) {
+        if let Some(end) = self.brain.leases.end(uid) {
+            self.watchdog
+                .hold(context, self.index, Arc::clone(uid), end);
+        }
+    }
+}
+
+impl Agent {
+    /// Kills the containers whose lease is over.
+    pub(crate) fn watch(&mut self, context: &mut Context) {
+        let now = self.watchdog.clock(context);
+        let (due, held) = std::mem::take(&mut self.watchdog.ends)
+            .into_iter()
+            .partition(|(_, end)| *end <= now);
+        self.watchdog.ends = held;
+        if due.is_empty() || context.makes(Mutation::IgnoreLease) {
+            return;
+        }
+        self.set_clock(context);
+        for (_, sight) in self
+            .sights()
+            .iter()
+            .filter(|(uid, _)| due.contains_key(*uid))
+        {
+            for container in sight.all().filter(|one| is_running(one)) {
+                context.say(format_args!(
+                    "the watchdog of {} kills {}",
+                    self.name, sight.pod
+                ));
+                self.runtime.exit(&container.id, KILLED, false);
+            }
+        }
+        if let Some(mut turn) = self.turn() {
+            turn.pass_in(context, PASS_GAP);
+        }
+    }
+}

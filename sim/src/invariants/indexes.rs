@@ -1,0 +1,86 @@
+//! What the pods of each Job have done, against what the Job says and starts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use skiff_api::{Kind, Object, Phase, Uid, json};
+use skiff_engine::Change;
+
+use super::Judgement;
+
+/// The sentence.
+pub const SENTENCE: &str = "a Job's index completes once";
+
+/// By the uid of the Job.
+#[derive(Debug, Default)]
+pub(super) struct Indexes(BTreeMap<Uid, Job>);
+
+#[derive(Debug, Default)]
+struct Job {
+    /// The indexes of which a pod has succeeded.
+    earned: BTreeSet<u32>,
+    /// The indexes that the Job has counted.
+    completed: BTreeSet<u32>,
+}
+
+impl Indexes {
+    pub(super) fn changed(&mut self, change: &Change) -> Judgement {
+        let Some(object) = &change.now else {
+            return Ok(());
+        };
+        if object.kind() == Kind::Job {
+            return self
+                .0
+                .entry(object.meta().uid.clone())
+                .or_default()
+                .counts(object);
+        }
+        let index = object
+            .meta()
+            .labels
+            .get("batch.kubernetes.io/job-completion-index");
+        let index = index.and_then(|index| index.parse().ok());
+        let Some((index, owner)) = index.zip(object.meta().controller()) else {
+            return Ok(());
+        };
+        let job = self.0.entry(owner.uid.clone()).or_default();
+        if change.was.is_none() && job.completed.contains(&index) {
+            return Err(format!(
+                "{} was made for an index that has completed",
+                object.key()
+            ));
+        }
+        if object
+            .pod()
+            .is_some_and(|view| view.phase == Phase::Succeeded)
+        {
+            job.earned.insert(index);
+        }
+        Ok(())
+    }
+}
+
+impl Job {
+    fn counts(&mut self, job: &Object) -> Judgement {
+        let value = job.to_value();
+        let (listed, succeeded) = (
+            json::text(&value, "/status/completedIndexes"),
+            json::int(&value, "/status/succeeded"),
+        );
+        let ranges = listed.split(',').filter_map(|range| {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        });
+        let completed: BTreeSet<u32> = ranges.flatten().collect();
+        if !completed.is_superset(&self.completed)
+            || !completed.is_subset(&self.earned)
+            || completed.len().try_into() != Ok(succeeded)
+        {
+            return Err(format!(
+                "{} counts {succeeded}, {listed:?}, after {self:?}",
+                job.key()
+            ));
+        }
+        self.completed = completed;
+        Ok(())
+    }
+}

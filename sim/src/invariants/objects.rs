@@ -1,0 +1,78 @@
+//! The objects as of the latest change. Unlike a server's state, it also stands between the changes of one command.
+
+use std::collections::BTreeMap;
+
+use skiff_api::{Key, Kind, Object, json};
+use skiff_engine::Change;
+
+/// Every object, by its key.
+#[derive(Debug, Default)]
+pub struct Objects(BTreeMap<Key, Object>);
+
+impl Objects {
+    pub(super) fn apply(&mut self, change: &Change) {
+        match &change.now {
+            Some(object) => self.0.insert(object.key().clone(), object.clone()),
+            None => self.0.remove(change.key()),
+        };
+    }
+
+    pub(super) fn get(&self, key: &Key) -> Option<&Object> {
+        self.0.get(key)
+    }
+
+    pub(super) fn pods(&self) -> impl Iterator<Item = &Object> {
+        self.0.values().filter(|object| object.kind() == Kind::Pod)
+    }
+
+    /// The pods whose label `app` has this value.
+    pub(crate) fn pods_of<'a>(&'a self, app: &'a str) -> impl Iterator<Item = &'a Object> {
+        self.pods().filter(move |pod| is_of(pod, app))
+    }
+}
+
+pub(super) fn is_of(pod: &Object, app: &str) -> bool {
+    pod.kind() == Kind::Pod && pod.meta().labels.get("app") == Some(app)
+}
+
+/// Whether a pod is ready and not deleted.
+pub(super) fn is_healthy(pod: &Object) -> bool {
+    pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| view.ready)
+}
+
+/// A pod's deletion, as the change that begins it.
+pub(super) struct Deletion<'a> {
+    /// The pod before.
+    pub(super) pod: &'a Object,
+    /// Reason and message of its condition `DisruptionTarget`; empty if its controller has deleted it.
+    pub(super) reason: String,
+    pub(super) message: String,
+}
+
+impl<'a> Deletion<'a> {
+    pub(super) fn of(change: &'a Change) -> Option<Self> {
+        let is_deleted = |pod: &&Object| pod.kind() == Kind::Pod && pod.meta().deletion.is_some();
+        let pod = change.was.as_ref().filter(|was| !is_deleted(was))?;
+        let now = change.now.as_ref().filter(is_deleted)?.to_value();
+        let target = json::condition(&now, "DisruptionTarget");
+        let field = |pointer| {
+            target
+                .map_or("", |target| json::text(target, pointer))
+                .to_owned()
+        };
+        Some(Self {
+            pod,
+            reason: field("/reason"),
+            message: field("/message"),
+        })
+    }
+
+    pub(super) fn is_preemption(&self) -> bool {
+        self.reason == "PreemptionByScheduler"
+    }
+
+    /// Whether somebody wanted the pod's place.
+    pub(super) fn is_voluntary(&self) -> bool {
+        self.is_preemption() || self.reason == "EvictionByEvictionAPI"
+    }
+}

@@ -1,0 +1,29 @@
+//! The times for which Jobs were made.
+
+use std::collections::BTreeSet;
+
+use skiff_api::{Kind, json};
+use skiff_engine::Change;
+
+use super::Judgement;
+
+/// The sentence.
+pub const SENTENCE: &str = "a CronJob never runs twice for one time";
+
+/// The times of the one CronJob.
+#[derive(Debug, Default)]
+pub(super) struct Schedule(BTreeSet<String>);
+
+impl Schedule {
+    pub(super) fn changed(&mut self, change: &Change) -> Judgement {
+        if change.was.is_some() || change.key().kind != Kind::Job {
+            return Ok(());
+        }
+        let job = change.object().to_value();
+        let time = json::annotation(&job, "batch.kubernetes.io/cronjob-scheduled-timestamp");
+        if time.is_empty() || self.0.insert(time.to_owned()) {
+            return Ok(());
+        }
+        Err(format!("{} is the second Job for {time}", change.key()))
+    }
+}

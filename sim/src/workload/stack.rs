@@ -1,0 +1,160 @@
+//! What a team runs beside its shop: a database, batches, claims, and Deployments that compete for whole nodes.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use skiff_api::fence::FENCED;
+use skiff_api::{Key, Kind, Scope};
+
+use super::NAMESPACE;
+use crate::invariants::Objects;
+use crate::message::Call;
+use crate::rng::Rng;
+
+/// The image of Jobs, and how long it runs.
+pub(crate) const BATCH: &str = "batch:v1";
+pub(crate) const BATCH_RUNS: Duration = Duration::from_millis(1500);
+/// The StatefulSet: ordered and fenced.
+pub(crate) const DATABASE: &str = "db";
+/// The Deployment of the lowest priority. Its budget keeps so many pods.
+pub(crate) const BULK: &str = "bulk";
+pub(crate) const BULK_MIN: u32 = 2;
+/// Two Deployments of the same, higher priority.
+const URGENT: &str = "urgent";
+pub(crate) const RIVAL: &str = "rival";
+/// Claims outnumber the volumes, so that they compete.
+const CLAIMS: usize = 4;
+const VOLUMES: usize = 2;
+
+fn object(kind: Kind, name: &str, mut fields: Value) -> Call {
+    let namespace = Some(NAMESPACE).filter(|_| kind.info().scope == Scope::Namespaced);
+    if let Some(fields) = fields.as_object_mut() {
+        fields.insert("apiVersion".into(), kind.info().api_version().into());
+        fields.insert("kind".into(), kind.info().name.into());
+        fields.insert(
+            "metadata".into(),
+            json!({"name": name, "namespace": namespace}),
+        );
+    }
+    Call::Create(kind, fields)
+}
+
+fn patch(kind: Kind, name: &str, spec: &Value) -> Call {
+    let key = Key::new(kind, NAMESPACE, name);
+    Call::Patch {
+        key,
+        patch: json!({"spec": spec}),
+        status: false,
+    }
+}
+
+fn delete(key: Key) -> Call {
+    Call::Delete { key, at_once: None }
+}
+
+/// A Deployment whose pods take most of a node.
+fn large(name: &str, class: &str, replicas: u32) -> Call {
+    let labels = json!({"app": name});
+    let container =
+        json!({"name": "main", "image": "large:v1", "resources": {"requests": {"cpu": "2500m"}}});
+    let pod = json!({"terminationGracePeriodSeconds": 2, "priorityClassName": class, "containers": [container]});
+    let template = json!({"metadata": {"labels": labels}, "spec": pod});
+    let spec =
+        json!({"replicas": replicas, "selector": {"matchLabels": labels}, "template": template});
+    object(Kind::Deployment, name, json!({"spec": spec}))
+}
+
+fn claim(class: &str) -> Value {
+    json!({"storageClassName": class, "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}})
+}
+
+fn database() -> Call {
+    let labels = json!({"app": DATABASE});
+    let pod = json!({"terminationGracePeriodSeconds": 2, "containers": [{"name": "main", "image": "db:v1"}]});
+    let template =
+        json!({"metadata": {"labels": labels, "annotations": {FENCED: "true"}}, "spec": pod});
+    let spec = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": template,
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim("network")}]});
+    object(Kind::StatefulSet, DATABASE, json!({"spec": spec}))
+}
+
+/// A failed index is not tried again: the back-off would outlast the time for healing.
+fn job(completions: u32) -> Value {
+    let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 2,
+        "containers": [{"name": "main", "image": BATCH}]});
+    json!({"spec": {"completionMode": "Indexed", "completions": completions, "parallelism": 2,
+        "backoffLimitPerIndex": 0, "template": {"spec": pod}}})
+}
+
+/// What has to be there before anything else, the last one first.
+pub(crate) fn beginning() -> Vec<Call> {
+    let budget = json!({"minAvailable": BULK_MIN, "selector": {"matchLabels": {"app": BULK}}});
+    // Without a history, no Job's name stands in the way of a second run.
+    let minutely = json!({"schedule": "* * * * *", "jobTemplate": job(1),
+        "successfulJobsHistoryLimit": 0, "failedJobsHistoryLimit": 0});
+    let network =
+        json!({"provisioner": skiff_api::volume::DOCKER, "parameters": {"scope": "global"}});
+    vec![
+        large(RIVAL, URGENT, 0),
+        large(URGENT, URGENT, 0),
+        object(Kind::CronJob, "minutely", json!({"spec": minutely})),
+        large(BULK, "", BULK_MIN + 1),
+        object(Kind::PodDisruptionBudget, BULK, json!({"spec": budget})),
+        database(),
+        object(Kind::StorageClass, "network", network),
+        object(Kind::PriorityClass, URGENT, json!({"value": 100})),
+    ]
+}
+
+/// What lets the cluster come to rest: no more Jobs by the clock, and room for every pod.
+pub(crate) fn ending() -> Vec<Call> {
+    let emptied =
+        [BULK, URGENT, RIVAL].map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));
+    let suspended = patch(Kind::CronJob, "minutely", &json!({"suspend": true}));
+    emptied.into_iter().chain([suspended]).collect()
+}
+
+/// What somebody does next who sees these objects.
+pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
+    let replicas = |count: u64| json!({"replicas": count});
+    let (own, volume) = (
+        format!("claim-{}", rng.index(CLAIMS)),
+        format!("volume-{}", rng.index(VOLUMES)),
+    );
+    match rng.below(32) {
+        0 => patch(Kind::StatefulSet, DATABASE, &replicas(rng.between(1, 4))),
+        1 => {
+            let containers =
+                json!([{"name": "main", "image": format!("db:v{}", rng.between(1, 2))}]);
+            patch(
+                Kind::StatefulSet,
+                DATABASE,
+                &json!({"template": {"spec": {"containers": containers}}}),
+            )
+        }
+        2 => delete(Key::new(Kind::Job, NAMESPACE, "shards")),
+        3..=5 => object(Kind::Job, "shards", job(5)),
+        6 | 7 => patch(Kind::Deployment, URGENT, &replicas(rng.below(4))),
+        8 | 9 => patch(Kind::Deployment, RIVAL, &replicas(rng.below(4))),
+        10 => patch(Kind::Deployment, BULK, &replicas(rng.between(2, 5))),
+        11..=14 => object(
+            Kind::PersistentVolumeClaim,
+            &own,
+            json!({"spec": claim("")}),
+        ),
+        15 => delete(Key::new(Kind::PersistentVolumeClaim, NAMESPACE, &own)),
+        16 | 17 => {
+            let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/data"}});
+            object(Kind::PersistentVolume, &volume, json!({"spec": spec}))
+        }
+        18 => delete(Key::cluster(Kind::PersistentVolume, &volume)),
+        _ => {
+            let pods: Vec<_> = objects.pods_of(BULK).map(|pod| pod.key().clone()).collect();
+            Call::Evict(
+                rng.pick(&pods)
+                    .cloned()
+                    .unwrap_or_else(|| Key::new(Kind::Pod, NAMESPACE, BULK)),
+            )
+        }
+    }
+}
