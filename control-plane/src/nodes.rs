@@ -24,6 +24,7 @@ mod applied;
 mod attention;
 mod lease;
 mod link;
+mod places;
 mod requests;
 mod usage;
 
@@ -295,9 +296,15 @@ impl Nodes {
 
     /// Answers a heartbeat. An answer that is lost is made up for by the next one.
     pub(crate) fn grant(&self, node: &str, grant: &Grant) {
-        if let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) {
-            let pods: Vec<&str> = grant.pods.iter().map(|uid| uid.as_str()).collect();
+        /// The uids in one path: an agent takes 16 KiB of headers.
+        const AT_ONCE: usize = 128;
+        let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) else {
+            return;
+        };
+        for pods in grant.pods.chunks(AT_ONCE) {
+            let pods: Vec<&str> = pods.iter().map(|uid| uid.as_str()).collect();
             let path = format!("lease/{}/{}", grant.sent.as_millis(), pods.join("/"));
+            let sender = sender.clone();
             tokio::spawn(async move { tell(&sender, &path).await });
         }
     }

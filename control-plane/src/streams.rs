@@ -28,6 +28,7 @@ const LEAVE_MAX: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct PodLink {
     pub(crate) nodes: Nodes,
+    pub(crate) user: Arc<str>,
     pub(crate) node: Arc<str>,
     pub(crate) uid: Uid,
 }
@@ -46,7 +47,13 @@ impl PodLink {
             record::encode_target(target),
         );
         self.nodes
-            .pipe(&self.node, Caller::Client, Method::POST, &path, &first)
+            .pipe(
+                &self.node,
+                Caller::Client(&self.user),
+                Method::POST,
+                &path,
+                &first,
+            )
             .await
             .map(Session)
     }

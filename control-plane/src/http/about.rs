@@ -49,8 +49,10 @@ impl Api {
         match (route, who.identity) {
             _ if !fits => Err(not_allowed()),
             (Route::Health, _) => Ok(self.health(path).await),
-            (Route::Metrics, _) => Ok(metrics::prometheus(self).await),
-            (Route::Usage(target), _) => metrics::objects(self, target, parts.uri.query()).await,
+            (Route::Metrics, Some(who)) => Ok(metrics::prometheus(self, &who.user).await),
+            (Route::Usage(target), Some(who)) => {
+                metrics::objects(self, &who.user, target, parts.uri.query()).await
+            }
             (Route::Version, _) => Ok(discovery::version()),
             (Route::Review(asked, namespace), Some(who)) => {
                 access::review(self, who, (*asked, namespace), parts, body).await

@@ -27,6 +27,7 @@ const PROMETHEUS: HeaderValue =
 /// Answers a GET of NodeMetrics or PodMetrics. A list leaves out what has no figures.
 pub(super) async fn objects(
     api: &Api,
+    user: &str,
     target: &Target,
     query: Option<&str>,
 ) -> Result<Response, Refused> {
@@ -42,7 +43,7 @@ pub(super) async fn objects(
             None => Some(object.key().name.clone()),
         })
         .collect();
-    let measured = api.nodes.measure(nodes, Caller::Client).await;
+    let measured = api.nodes.measure(nodes, Caller::Client(user)).await;
     let items = filter
         .select(&state, None)
         .filter_map(|object| item(object, &measured));
@@ -100,12 +101,12 @@ fn item(object: &Object, measured: &Measured) -> Option<Value> {
 
 /// Answers `/metrics` with the names of a kubelet's `/metrics/resource`. It needs no leader.
 /// The values of labels are DNS names, which need no escaping.
-pub(super) async fn prometheus(api: &Api) -> Response {
+pub(super) async fn prometheus(api: &Api, user: &str) -> Response {
     let state = api.store.state();
     let names = || state.list(Kind::Node, None).map(|node| &node.key().name);
     let measured = api
         .nodes
-        .measure(names().cloned().collect(), Caller::Client)
+        .measure(names().cloned().collect(), Caller::Client(user))
         .await;
     let mut text = "# TYPE resource_scrape_error gauge\n".to_owned();
     let (mut nodes, mut pods, mut containers) = (Vec::new(), Vec::new(), Vec::new());

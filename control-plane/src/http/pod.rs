@@ -19,6 +19,7 @@ use super::read::find;
 use super::remove::{Wish, remove};
 use super::reply::{self, Refused, refuse};
 use super::request::Call;
+use crate::nodes::Caller;
 
 /// How often a binding is tried again when somebody else wrote in between.
 const TRIES: usize = 16;
@@ -45,7 +46,12 @@ pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
         pod.meta().uid
     );
     options(&call.query, &mut path)?;
-    let (parts, body) = call.api.nodes.get(&node, &path).await?.into_parts();
+    let (parts, body) = call
+        .api
+        .nodes
+        .get(&node, Caller::Client(&call.who.user), &path)
+        .await?
+        .into_parts();
     let media = media(parts.headers.get(CONTENT_TYPE));
     Ok(reply::with_body(parts.status, media, body))
 }

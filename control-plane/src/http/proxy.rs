@@ -67,7 +67,7 @@ pub(super) async fn answer(
     let pipe = call
         .api
         .nodes
-        .connect(&to.node, Caller::Client, &to.uid, to.port)
+        .connect(&to.node, Caller::Client(&call.who.user), &to.uid, to.port)
         .await?;
     let answer =
         tokio::time::timeout(ANSWER_MAX, Box::pin(exchange(pipe, to.is_tls, request))).await;

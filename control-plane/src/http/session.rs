@@ -2,6 +2,7 @@
 //! `streams.rs` carries the session from there.
 
 use std::num::NonZeroU16;
+use std::sync::Arc;
 
 use axum::response::Response;
 use http::header::{HeaderName, HeaderValue, SEC_WEBSOCKET_PROTOCOL};
@@ -171,6 +172,7 @@ fn link(call: &Call, pod: &Object) -> Result<PodLink, Refused> {
     })?;
     Ok(PodLink {
         nodes: call.api.nodes.clone(),
+        user: Arc::clone(&call.who.user),
         node,
         uid: pod.meta().uid.clone(),
     })

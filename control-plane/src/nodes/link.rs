@@ -3,7 +3,6 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -12,11 +11,9 @@ use h2::client::{Builder, Connection, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{Method, Request, Response};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Sessions, logs and proxied requests of clients on one connection. An agent takes twice as many requests,
-/// so webhooks and the server's own requests always find room.
-pub(super) const CLIENTS_MAX: usize = 512;
+use super::places::{Place, Places};
+
 /// Unread bytes of one answer.
 const STREAM_WINDOW: u32 = 256 << 10;
 /// More than the windows of all requests together: stalled answers never hold up heartbeats.
@@ -32,7 +29,7 @@ const HEAD_MAX: u32 = 16 << 10;
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     sender: SendRequest<Bytes>,
-    pub(super) clients: Arc<Semaphore>,
+    pub(super) clients: Places,
 }
 
 /// The body of a request. The request is reset when both its bodies are dropped.
@@ -42,7 +39,7 @@ pub(crate) struct Outgoing(SendStream<Bytes>);
 #[derive(Debug)]
 pub(crate) struct Incoming {
     body: RecvStream,
-    _place: Option<OwnedSemaphorePermit>,
+    _place: Option<Place>,
 }
 
 impl Link {
@@ -60,7 +57,7 @@ impl Link {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .handshake(stream);
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-        let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
+        let clients = Places::default();
         Ok((Self { sender, clients }, connection))
     }
 
@@ -69,7 +66,7 @@ impl Link {
         &self,
         method: Method,
         target: &str,
-        place: Option<OwnedSemaphorePermit>,
+        place: Option<Place>,
     ) -> io::Result<(
         Outgoing,
         impl Future<Output = io::Result<Response<Incoming>>> + use<>,

@@ -2,7 +2,6 @@
 
 use std::fmt::Display;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -14,7 +13,7 @@ use tokio::io::{AsyncWriteExt as _, Join};
 use tokio_util::io::StreamReader;
 
 use super::Nodes;
-use super::link::{CLIENTS_MAX, Incoming, Outgoing};
+use super::link::{Incoming, Outgoing};
 
 /// How long an agent may take to begin its answer to a GET.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -28,20 +27,25 @@ pub(crate) type Pipe = Join<StreamReader<Incoming, Bytes>, Outgoing>;
 
 /// For whom a request is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Caller {
-    /// A client of the API, which may keep the request open. The number of these requests is bounded.
-    Client,
+pub(crate) enum Caller<'a> {
+    /// A user of the API, who may keep the request open. Each has a share of such requests.
+    Client(&'a str),
     /// The server, which bounds its requests by itself.
     Server,
 }
 
 impl Nodes {
-    /// Sends a client's GET to a node's agent.
+    /// Sends a GET to a node's agent.
     ///
     /// # Errors
-    /// 503 if the agent is not connected, 504 if it does not answer, 429 if it has too many clients.
-    pub(crate) async fn get(&self, node: &str, path: &str) -> Result<Response<Body>, Status> {
-        let (_, answer) = self.begin(node, Caller::Client, Method::GET, path)?;
+    /// 503 if the agent is not connected, 504 if it does not answer, 429 if the user has its share.
+    pub(crate) async fn get(
+        &self,
+        node: &str,
+        caller: Caller<'_>,
+        path: &str,
+    ) -> Result<Response<Body>, Status> {
+        let (_, answer) = self.begin(node, caller, Method::GET, path)?;
         Ok(within(ANSWER_MAX, node, answer)
             .await?
             .map(Body::from_stream))
@@ -81,7 +85,7 @@ impl Nodes {
     pub(crate) async fn connect(
         &self,
         node: &str,
-        caller: Caller,
+        caller: Caller<'_>,
         pod: &Uid,
         port: u16,
     ) -> Result<Pipe, Status> {
@@ -104,7 +108,7 @@ impl Nodes {
     pub(crate) async fn pipe(
         &self,
         node: &str,
-        caller: Caller,
+        caller: Caller<'_>,
         method: Method,
         target: &str,
         first: &[u8],
@@ -125,7 +129,7 @@ impl Nodes {
     pub(super) fn begin<'a>(
         &self,
         node: &'a str,
-        caller: Caller,
+        caller: Caller<'_>,
         method: Method,
         target: &str,
     ) -> Result<
@@ -137,13 +141,15 @@ impl Nodes {
     > {
         let link = self.lock().get(node).and_then(|agent| agent.sender.clone());
         let link = link.ok_or_else(|| unreachable(node, "it is not connected to this server"))?;
-        let place =
-            (caller == Caller::Client).then(|| Arc::clone(&link.clients).try_acquire_owned());
-        let place = place.transpose().map_err(|_| {
-            let message =
-                format!("node {node:?} has {CLIENTS_MAX} sessions through this server already");
-            Status::failure(Reason::TooManyRequests, message)
-        })?;
+        let place = match caller {
+            Caller::Server => None,
+            Caller::Client(user) => Some(link.clients.take(user).ok_or_else(|| {
+                let message = format!(
+                    "{user} has its share of the sessions and logs of node {node:?} open already"
+                );
+                Status::failure(Reason::TooManyRequests, message)
+            })?),
+        };
         let broken = move |err| unreachable(node, err);
         let (to, answer) = link.begin(method, target, place).map_err(broken)?;
         Ok((to, async move { answer.await.map_err(broken) }))

@@ -78,7 +78,10 @@ async fn an_agent_is_heard_and_answers_requests() {
         async move { nodes.serve("n1", server, pending()).await }
     });
     until(|| nodes.heartbeats().silent.contains_key("n1")).await;
-    let answer = nodes.get("n1", "/pods/d/p/u/log").await.unwrap();
+    let answer = nodes
+        .get("n1", Caller::Client("u"), "/pods/d/p/u/log")
+        .await
+        .unwrap();
     let body = answer.into_body().collect().await.unwrap().to_bytes();
     assert_eq!(body, "/pods/d/p/u/log");
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}});
@@ -101,14 +104,24 @@ async fn logs_that_nobody_reads_on_do_not_stop_the_heartbeats() {
     });
     until(|| nodes.heartbeats().silent.contains_key("n1")).await;
     let mut unread = Vec::new();
-    for _ in 0..link::CLIENTS_MAX {
-        let mut answer = nodes.get("n1", "/endless").await.unwrap();
+    for user in 0..places::CLIENTS_MAX {
+        let mut answer = nodes
+            .get("n1", Caller::Client(&user.to_string()), "/endless")
+            .await
+            .unwrap();
         answer.body_mut().frame().await.unwrap().unwrap();
         unread.push(answer);
     }
-    assert_eq!(nodes.get("n1", "/").await.unwrap_err().code, 429);
+    assert_eq!(
+        nodes
+            .get("n1", Caller::Client("u"), "/")
+            .await
+            .unwrap_err()
+            .code,
+        429
+    );
     unread.pop();
-    nodes.get("n1", "/").await.unwrap();
+    nodes.get("n1", Caller::Client("u"), "/").await.unwrap();
     let mut news = nodes.applied_news();
     for beat in [
         "{\"agentId\":\"a\",\"applied\":7}\n",
@@ -152,7 +165,7 @@ async fn garbage_and_absent_agents_are_told_apart() {
         matches!(garbled, Err(TunnelError::Garbled { .. })),
         "{garbled:?}"
     );
-    let status = nodes.get("n1", "/").await.unwrap_err();
+    let status = nodes.get("n1", Caller::Client("u"), "/").await.unwrap_err();
     assert_eq!(status.code, 503);
     assert!(
         status.message.contains("not connected"),

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 256 << 10;
 
 impl Nodes {
     /// Asks all of these nodes at once, each on its own connection.
-    pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller) -> Measured {
+    pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller<'_>) -> Measured {
         let (deadline, mut measured) = (Instant::now() + TIME_MAX, Measured::default());
         let mut answers: FuturesUnordered<_> = nodes
             .into_iter()
@@ -35,7 +35,7 @@ impl Nodes {
         measured
     }
 
-    async fn usage(&self, node: Arc<str>, caller: Caller) -> Option<(Arc<str>, NodeUsage)> {
+    async fn usage(&self, node: Arc<str>, caller: Caller<'_>) -> Option<(Arc<str>, NodeUsage)> {
         let (_, answer) = self.begin(&node, caller, Method::GET, "/usage").ok()?;
         let body = Body::from_stream(answer.await.ok()?.into_body());
         let usage = serde_json::from_slice(&to_bytes(body, BYTES_MAX).await.ok()?).ok()?;

@@ -17,7 +17,7 @@ use skiff_store::Store;
 use tokio::time::timeout;
 
 use super::s3::S3Object;
-use crate::nodes::{Nodes, refusal};
+use crate::nodes::{Caller, Nodes, refusal};
 
 /// A sender that sends nothing for so long is given up.
 const STALL: Duration = Duration::from_secs(60);
@@ -44,7 +44,7 @@ impl Transfer {
                 .map(archive);
         };
         let (_, Data { node, path }) = self.volume(name).await?;
-        accepted(&node, self.nodes.get(&node, &path).await)
+        accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
             .await
             .map(archive)
     }

@@ -1,0 +1,68 @@
+//! The places of clients on one connection to an agent. A user gets another one while more are free than it
+//! holds, so whoever comes first leaves half for the others.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Sessions, logs and proxied requests of clients on one connection. An agent takes twice as many requests,
+/// so webhooks and the server's own requests always find room.
+pub(super) const CLIENTS_MAX: usize = 512;
+
+/// How many places each user holds. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Places(Arc<Mutex<BTreeMap<Arc<str>, usize>>>);
+
+/// One place; dropping it gives it back.
+#[derive(Debug)]
+pub(super) struct Place(Places, Arc<str>);
+
+impl Places {
+    /// A place for a user, if its share has one.
+    pub(super) fn take(&self, user: &str) -> Option<Place> {
+        // Whoever may edit a namespace can make any number of its ServiceAccounts.
+        let namespace = user
+            .rsplit_once(':')
+            .filter(|_| user.starts_with("system:serviceaccount:"));
+        let holder: Arc<str> = namespace.map_or(user, |(namespace, _)| namespace).into();
+        let mut held = self.lock();
+        let free = CLIENTS_MAX - held.values().sum::<usize>();
+        (held.get(&holder).copied().unwrap_or(0) < free).then(|| {
+            *held.entry(Arc::clone(&holder)).or_default() += 1;
+            Place(self.clone(), holder)
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Arc<str>, usize>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut held = self.0.lock();
+        if let Some(count @ 2..) = held.remove(&self.1) {
+            held.insert(Arc::clone(&self.1), count - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_user_leaves_half_and_the_accounts_of_a_namespace_are_one_user() {
+        let places = Places::default();
+        let all = |user| std::iter::from_fn(|| places.take(user)).collect::<Vec<_>>();
+        let held = [
+            "ann",
+            "system:serviceaccount:d:a",
+            "system:serviceaccount:d:b",
+            "bob",
+        ]
+        .map(all);
+        assert_eq!(held.each_ref().map(Vec::len), [256, 128, 0, 64]);
+        drop(held);
+        assert!(places.lock().is_empty());
+    }
+}
