@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::args::{CordonArgs, DrainArgs, DryRun};
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::{delete, json, print};
+use crate::{delete, json, print, volume};
 
 /// How long to wait before an eviction that a disruption budget refused is tried again.
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
@@ -86,6 +86,9 @@ pub(crate) async fn drain(cluster: &Cluster, args: &DrainArgs) -> Result<(), Cli
         let text = set_mark(cluster, name, Mark::Cordon, args.dry_run).await?;
         print::line(&format!("node/{name} {text}{}", args.dry_run.suffix()))?;
         drain_node(cluster, args, name, deadline).await?;
+        if let Some(sentence) = Box::pin(volume::kept_on(cluster, name)).await {
+            print::warning(&sentence);
+        }
         print::line(&format!("node/{name} drained{}", args.dry_run.suffix()))?;
     }
     Ok(())

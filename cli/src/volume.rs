@@ -203,7 +203,9 @@ impl<'a> Claim<'a> {
                 .await
                 .is_err()
         {
-            print::warning(&format!("the incomplete copy pv/{copy} stays for a day"));
+            print::warning(&format!(
+                "the incomplete copy pv/{copy} stays until you delete it"
+            ));
         }
         Ok((copy, copied?))
     }
@@ -218,4 +220,20 @@ impl<'a> Claim<'a> {
             .await?;
         Ok(text(&answer, "/copy").into())
     }
+}
+
+/// A sentence about the volumes whose data is on a node; none if there are none, or the user may not know.
+pub(crate) async fn kept_on(cluster: &Cluster, node: &str) -> Option<String> {
+    let all = skiff_client::ListOptions::default();
+    let volumes = cluster
+        .client
+        .list::<Value>(Kind::PersistentVolume, None, &all)
+        .await
+        .ok()?;
+    let count = volumes
+        .items
+        .iter()
+        .filter(|one| skiff_api::volume::node(one) == Some(node))
+        .count();
+    (count > 0).then(|| format!("the data of {count} volume(s) stays on {node}, and their pods wait for it; see `skiff volume ls -A` and `skiff volume move`"))
 }

@@ -7,7 +7,7 @@ use skiff_client::{DeleteOptions, ListOptions};
 use crate::args::RemoveNodeArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::{json, print};
+use crate::{json, print, volume};
 
 /// Pods that are named one by one; of more only the number is said.
 const NAMED_MAX: usize = 10;
@@ -18,8 +18,13 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
     let key = Key::cluster(Kind::Node, name);
     let _: Value = cluster.client.get(&key).await?;
     let options = ListOptions::field(format!("spec.nodeName={name}"));
-    let pods = cluster.client.list::<Value>(Kind::Pod, None, &options);
-    let pods = consequences(&pods.await?.items);
+    let mut pods = consequences(&cluster.client.list(Kind::Pod, None, &options).await?.items);
+
+    pods.extend(
+        Box::pin(volume::kept_on(cluster, name))
+            .await
+            .map(|line| format!("  {line}\n")),
+    );
     if !args.yes {
         return print::text(&format!(
             "node/{name} would be removed, and its machine locked out.\n{pods}\

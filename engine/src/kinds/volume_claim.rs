@@ -1,9 +1,9 @@
 //! PersistentVolumeClaims: what a user asks of a volume. Only the size changes later.
 
 use serde_json::{Value, json};
-use skiff_api::json::{self, flag, items, text};
+use skiff_api::Object;
+use skiff_api::json::{flag, text};
 use skiff_api::volume::{capacity, directory, request};
-use skiff_api::{Kind, Object, quantity};
 
 use super::column::{AGE, Column, NAME};
 use super::volume::{CLASS, MODE, STATUS, modes, validate_selector, validate_terms};
@@ -21,6 +21,15 @@ pub(super) static RULES: Rules = Rules {
     validate_among,
     warn: |claim, found| {
         let spec = claim.field("spec");
+        let modes = spec.field("accessModes");
+        if spec.field("storageClassName").text() == "local"
+            && modes.each().any(|mode| mode.text().ends_with("Many"))
+        {
+            found.add(
+                &modes,
+                "a volume of the class local is shared by the pods of one node only",
+            );
+        }
         found.ignored(&spec, &["volumeAttributesClassName"]);
         found.ignored(&spec.field("resources"), &["limits"]);
     },

@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind, Object};
 use super::deletion::{self, Haste};
 use super::{Controller, Plan, all, let_go};
 use crate::volume::chores::{is_disposable, removal};
-use crate::volume::copies::COPY_MAX;
+use crate::volume::copies::is_abandoned;
 use crate::volume::{VOLUME_PROTECTION, holder, protect};
 use crate::{Change, Draft, Stamper, State, Write};
 
@@ -46,11 +46,9 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         .finalizers
         .iter()
         .any(|one| &**one == VOLUME_PROTECTION);
-    let is_partial =
-        !annotation(volume, COPY_OF).is_empty() && annotation(volume, TAKEN).is_empty();
     if meta.deletion.is_some() && is_protected && removal(state, volume).is_none() {
         plan.writes.push(let_go(object, VOLUME_PROTECTION));
-    } else if meta.deletion.is_none() && is_partial && stamper.at().since(meta.created) > COPY_MAX {
+    } else if meta.deletion.is_none() && is_abandoned(object, stamper.at()) {
         plan.writes.extend(reclaim(state, object, stamper));
     } else {
         protect(volume, VOLUME_PROTECTION);
@@ -70,7 +68,7 @@ fn status(volume: &Value) -> Value {
         "" if text(volume, "/spec/claimRef/uid").is_empty() => return json!({"phase": "Available"}),
         "" => (
             "DataKept",
-            "its claim is gone; remove spec.claimRef to use the data again, or delete the volume"
+            "its claim is gone; remove spec.claimRef.uid to keep the data for a new claim of that name, or delete the volume"
                 .into(),
         ),
         claim if annotation(volume, TAKEN).is_empty() => {

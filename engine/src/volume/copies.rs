@@ -4,18 +4,19 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::annotation;
+use skiff_api::json::{annotation, text};
 use skiff_api::volume::{self, COPY_OF, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED};
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Key, Kind, Millis, Object};
 
 use super::{
     SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_ready,
     local_source, place,
 };
+use crate::plan::controller_key;
 use crate::plan::deletion::{self, Haste};
 use crate::{Draft, Stamper, State, Write};
 
-/// How long copying may take. An incomplete copy of this age is deleted.
+/// How long copying may take.
 pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Annotation of a claim: the copy that it moves to. The claim's plan removes it when a pod uses the claim.
 pub(crate) const MOVING: &str = "skiff.io/moving-to";
@@ -68,7 +69,38 @@ pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Wri
     deletion::delete(state, copy, Haste::Graceful, None, stamper)
 }
 
+fn is_incomplete(copy: &Object, purpose: Purpose) -> bool {
+    let value = copy.to_value();
+    annotation(&value, PURPOSE) == format!("{purpose:?}") && annotation(&value, TAKEN).is_empty()
+}
+
+/// Whether a volume is a backup that will never be complete. The copy of a move or a restore is kept: in a
+/// cluster that was restored from an earlier state it may hold the claim's data.
+pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
+    now.since(copy.meta().created) > COPY_MAX && is_incomplete(copy, Purpose::Backup)
+}
+
+/// How to stop a pod without losing its claims.
+fn how_to_stop(state: &State, pod: &Object) -> &'static str {
+    let set = controller_key(pod, Kind::StatefulSet).and_then(|key| state.get(&key));
+    let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
+    if set.is_some_and(|set| text(&set.to_value(), policy) == "Delete") {
+        "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
+    } else {
+        "stop it first, for example with `skiff scale --replicas 0`"
+    }
+}
+
 impl Subject<'_> {
+    /// Whether a restore may be reading one of the claim's backups.
+    fn is_restoring(&self, now: Millis) -> bool {
+        self.state.list(Kind::PersistentVolume, None).any(|copy| {
+            now.since(copy.meta().created) <= COPY_MAX
+                && self.copy(&copy.key().name).is_ok()
+                && is_incomplete(copy, Purpose::Restore)
+        })
+    }
+
     fn name(&self) -> String {
         format!("{}/{}", self.claim.key().namespace, self.claim.key().name)
     }
@@ -88,8 +120,9 @@ impl Subject<'_> {
         let mut users = active_users(self.state, self.claim.key());
         match users.find(|(_, node)| purpose == Purpose::Move || is_ready(self.state, node)) {
             Some((pod, _)) => Err(format!(
-                "pod {} uses the claim; stop it first, for example with `skiff scale --replicas 0`",
-                pod.key().name
+                "pod {} uses the claim; {}",
+                pod.key().name,
+                how_to_stop(self.state, pod)
             )),
             None => Ok(()),
         }
@@ -159,7 +192,8 @@ impl Subject<'_> {
         let others = self.state.list(Kind::PersistentVolume, None).filter(|old| {
             &*old.key().name != name && old.meta().created >= self.claim.meta().created
         });
-        let replaced = others.filter(|old| is_replaced(&old.to_value()));
+        let is_read = self.is_restoring(stamper.at());
+        let replaced = others.filter(|old| !is_read && is_replaced(&old.to_value()));
         let deletions = replaced
             .filter_map(|old| delete(self.state, old, stamper))
             .collect();

@@ -260,7 +260,11 @@ fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     step(&mut world, &Step::Discard(copy)).unwrap();
     assert_eq!(removals(&mut world), ["n1"]);
     world.now = world.now.after(copies::COPY_MAX * 2);
-    assert_eq!(removals(&mut world).len(), 2, "the stale copy expires");
+    assert_eq!(
+        removals(&mut world).len(),
+        1,
+        "the stale copy may hold data"
+    );
 }
 
 #[test]
@@ -279,6 +283,22 @@ fn a_backup_is_replaced_only_by_a_complete_one_and_no_claim_takes_it() {
                 .contains(&format!("volume {copy} is a copy"))
         );
     }
+}
+
+#[test]
+fn a_backup_stays_while_it_is_restored_and_an_incomplete_one_expires() {
+    let (mut world, pod) = in_use();
+    world.apply(vec![Write::remove(&pod)]);
+    reserve(&mut world, Purpose::Restore).unwrap();
+    for _ in 0..2 {
+        let place = format!("pv/{}", reserve(&mut world, Purpose::Backup).unwrap());
+        let taken = world.now.rfc3339();
+        step(&mut world, &Step::Record { place, taken }).unwrap();
+    }
+    reserve(&mut world, Purpose::Backup).unwrap();
+    assert!(removals(&mut world).is_empty());
+    world.now = world.now.after(copies::COPY_MAX * 2);
+    assert_eq!(removals(&mut world).len(), 1);
 }
 
 proptest! {

@@ -62,8 +62,9 @@ impl Tunnel {
             }
             "remove" => {
                 let space = self.runtime.mount_space().await.map_err(io::Error::other)?;
+                let view = self.view.borrow().clone();
                 let remove = move || {
-                    if volumes.is_attached(&name) {
+                    if volumes.is_attached(&name, |uid| may_run(&view, uid)) {
                         return Err(io::Error::other("a pod of the node still has the volume"));
                     }
                     tracing::info!(volume = name, "removing a volume");
@@ -122,4 +123,18 @@ impl Write for Pipe {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Only a pod that has ended is sure not to run: one that was deleted by force may.
+fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
+    let phase = view
+        .desired
+        .pods
+        .get(uid)
+        .and_then(|pod| pod.wire.status.as_ref()?.phase.as_deref());
+    !matches!(phase, Some("Succeeded" | "Failed"))
+        || view
+            .sights
+            .get(uid)
+            .is_some_and(|sight| sight.all().any(crate::sight::is_running))
 }

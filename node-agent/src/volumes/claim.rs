@@ -173,7 +173,7 @@ impl Volumes {
                 )?;
                 Ok(())
             }
-            Source::Nfs(export) => export.mount(&dir, space),
+            Source::Nfs(export) => export.mount(&dir, claimed.read_only, space),
             Source::Docker(..) => Ok(()),
         };
         ready.map_err(failed(volume, "attach", &dir))?;
@@ -182,7 +182,8 @@ impl Volumes {
             return Ok(());
         }
         if matches!(claimed.source, Source::Managed(_) | Source::Local(_)) && !claimed.read_only {
-            apply_fs_group(pod, &dir).map_err(failed(volume, "apply fsGroup to", &dir))?;
+            let is_used = matches!(&claimed.source, Source::Managed(name) if self.is_attached(name, |_| true));
+            apply_fs_group(pod, &dir, is_used).map_err(failed(volume, "apply fsGroup to", &dir))?;
         }
         write(&record, claimed).map_err(failed(volume, "write", &record))
     }
@@ -192,11 +193,12 @@ impl Volumes {
         &self.managed
     }
 
-    /// Whether a pod of this node has a managed directory. A pod that was deleted by force may still run.
-    pub(crate) fn is_attached(&self, directory: &str) -> bool {
+    /// Whether a pod of this node whose uid `counts` has a managed directory.
+    pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
         let folders = self
             .stored()
             .into_iter()
+            .filter(|uid| counts(uid))
             .map(|uid| self.root.join(uid).join(RECORDS));
         let records = folders.flat_map(fs::read_dir).flatten().flatten();
         let mut claims = records.flat_map(|record| read(&record.path()));
@@ -204,7 +206,8 @@ impl Volumes {
     }
 }
 
-fn apply_fs_group(pod: &DesiredPod, dir: &Path) -> io::Result<()> {
+/// A directory that another pod uses keeps its modes: a running database refuses wider ones.
+fn apply_fs_group(pod: &DesiredPod, dir: &Path, is_used: bool) -> io::Result<()> {
     let spec = pod.spec();
     let Some(context) = &spec.security_context else {
         return Ok(());
@@ -212,7 +215,7 @@ fn apply_fs_group(pod: &DesiredPod, dir: &Path) -> io::Result<()> {
     let Some(group) = context.fs_group.and_then(|group| u32::try_from(group).ok()) else {
         return Ok(());
     };
-    if context.fs_group_change_policy.as_deref() == Some("OnRootMismatch")
+    if (is_used || context.fs_group_change_policy.as_deref() == Some("OnRootMismatch"))
         && tree::is_shared(dir, group)?
     {
         return Ok(());

@@ -24,12 +24,15 @@ pub(super) struct Export {
 
 impl Export {
     /// Mounts the export at `dir`, unless it is there.
-    pub(super) fn mount(&self, dir: &Path, space: &MountSpace) -> io::Result<()> {
+    pub(super) fn mount(&self, dir: &Path, read_only: bool, space: &MountSpace) -> io::Result<()> {
         let address = (self.server.trim_matches(['[', ']']), 0)
             .to_socket_addrs()?
             .next();
         let address = address.ok_or(io::ErrorKind::AddrNotAvailable)?.ip();
-        let (source, flags, data) = self.arguments(address);
+        let (source, mut flags, data) = self.arguments(address);
+        if read_only {
+            flags |= MountFlags::RDONLY;
+        }
         let (parent, data) = (dir.parent().unwrap_or(dir), CString::new(data)?);
         space.enter(|| {
             make_own(parent)?;
