@@ -118,7 +118,7 @@ pub fn container(
     };
     let words = |list: &Option<Vec<String>>| {
         let list = list.as_ref().filter(|list| !list.is_empty())?;
-        Some(list.iter().map(|word| expand(word, &found.env)).collect())
+        Some(expand(list, &found.env))
     };
     let image = wire.image.clone().unwrap_or_default();
     Ok(ContainerSpec {

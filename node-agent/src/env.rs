@@ -15,6 +15,9 @@ use crate::fields::{self, FieldError, Place};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, Refs, Wanted};
 
+/// More than Linux starts a program with. Variables that name each other can double with each line.
+const BYTES_MAX: usize = 8 << 20;
+
 /// Why a container's environment cannot be made (`CreateContainerConfigError`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvError {
@@ -57,6 +60,9 @@ pub enum EnvError {
         #[source]
         source: FieldError,
     },
+    /// Too much text.
+    #[error("the environment has more than {} MiB", BYTES_MAX >> 20)]
+    TooLarge,
     /// A source of a kind that is not known.
     #[error("environment variable {variable}: its valueFrom names no source")]
     NoSource {
@@ -126,13 +132,13 @@ pub fn build(
         env: Env::default(),
     };
     for (name, value) in services {
-        builder.env.set(&name, value);
+        builder.env.set(&name, value)?;
     }
     builder.add_objects()?;
     for var in container.env.iter().flatten() {
         let value = builder.value(var)?;
         if let Some(value) = value {
-            builder.env.set(&var.name, value);
+            builder.env.set(&var.name, value)?;
         }
     }
     Ok(builder.env.list)
@@ -141,14 +147,19 @@ pub fn build(
 /// Replaces `$(NAME)` by the value of a variable; `$$(NAME)` stays `$(NAME)`, and so does the name
 /// of a variable that is not defined.
 #[must_use]
-pub fn expand(text: &str, env: &[(String, String)]) -> String {
+pub fn expand(words: &[String], env: &[(String, String)]) -> Vec<String> {
     let values: BTreeMap<&str, &str> = env
         .iter()
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
-    expand_with(text, &|name| {
-        values.get(name).map(|value| (*value).to_owned())
-    })
+    let (find, mut room) = (
+        |name: &str| values.get(name).map(|value| (*value).to_owned()),
+        BYTES_MAX,
+    );
+    words
+        .iter()
+        .map(|word| expand_with(word, &find, &mut room))
+        .collect()
 }
 
 /// Replaces `$(NAME)` as [`expand`] does, where every variable must have a value.
@@ -161,13 +172,17 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
         .map(|(name, value)| (name.as_str(), value.as_str()))
         .collect();
     let missing = RefCell::new(BTreeSet::new());
-    let expanded = expand_with(text, &|name| {
-        let value = values.get(name).copied().unwrap_or_default();
-        if value.is_empty() {
-            missing.borrow_mut().insert(name.to_owned());
-        }
-        Some(value.to_owned())
-    });
+    let expanded = expand_with(
+        text,
+        &|name| {
+            let value = values.get(name).copied().unwrap_or_default();
+            if value.is_empty() {
+                missing.borrow_mut().insert(name.to_owned());
+            }
+            Some(value.to_owned())
+        },
+        &mut { BYTES_MAX },
+    );
     let missing = missing.into_inner();
     if missing.is_empty() {
         Ok(expanded)
@@ -176,7 +191,8 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
     }
 }
 
-fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>) -> String {
+/// When `room` is used up nothing more is replaced: the text is too long for any program by then.
+fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, room: &mut usize) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
@@ -188,8 +204,11 @@ fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>) -> String {
             .strip_prefix('(')
             .and_then(|open| open.split_once(')'))
         {
-            match find(name) {
-                Some(value) => out.push_str(&value),
+            match (*room > 0).then(|| find(name)).flatten() {
+                Some(value) => {
+                    *room = room.saturating_sub(value.len());
+                    out.push_str(&value);
+                }
                 None => out.push_str(&format!("$({name})")),
             }
             rest = behind;
@@ -207,10 +226,16 @@ fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>) -> String {
 struct Env {
     list: Vec<(String, String)>,
     at: BTreeMap<String, usize>,
+    /// Of all that was ever set.
+    bytes: usize,
 }
 
 impl Env {
-    fn set(&mut self, name: &str, value: String) {
+    fn set(&mut self, name: &str, value: String) -> Result<(), EnvError> {
+        self.bytes += name.len() + value.len();
+        if self.bytes > BYTES_MAX {
+            return Err(EnvError::TooLarge);
+        }
         match self.at.get(name).and_then(|at| self.list.get_mut(*at)) {
             Some(entry) => entry.1 = value,
             None => {
@@ -218,6 +243,7 @@ impl Env {
                 self.list.push((name.to_owned(), value));
             }
         }
+        Ok(())
     }
 
     fn get(&self, name: &str) -> Option<String> {
@@ -256,7 +282,7 @@ impl Builder<'_> {
             let prefix = source.prefix.as_deref().unwrap_or("");
             for (key, value) in data {
                 let value = text(kind, name, key, value)?;
-                self.env.set(&format!("{prefix}{key}"), value);
+                self.env.set(&format!("{prefix}{key}"), value)?;
             }
         }
         Ok(())
@@ -267,7 +293,9 @@ impl Builder<'_> {
             Some(source) => self.resolve(&var.name, source),
             None => {
                 let value = var.value.as_deref().unwrap_or("");
-                Ok(Some(expand_with(value, &|name| self.env.get(name))))
+                Ok(Some(expand_with(value, &|name| self.env.get(name), &mut {
+                    BYTES_MAX
+                })))
             }
         }
     }

@@ -38,7 +38,7 @@ const COMMAND_BYTES: usize = 1 << 20;
 /// Bytes of one batch under way at a time: the writes of others have room beside them.
 const PART_BYTES: usize = 16 << 20;
 /// One write at most, in bytes.
-const WRITE_BYTES: usize = ENTRY_BYTES_MAX - COMMAND_BYTES;
+pub const WRITE_BYTES: usize = ENTRY_BYTES_MAX - COMMAND_BYTES;
 /// Bytes of log after which a checkpoint is taken, or as many as the last one had if that is more. A
 /// start replays at most about twice as much.
 const CHECKPOINT_BYTES: u64 = 64 << 20;

@@ -143,7 +143,7 @@ impl Record {
             stage: "ResponseComplete",
             stage_timestamp: Millis::from(jiff::Timestamp::now()).rfc3339_micro(),
             verb: action.verb,
-            request_uri: cut(self.uri.path_and_query().map_or("", |all| all.as_str())),
+            request_uri: self.uri_of(&action),
             user: User::from(&*user),
             impersonated_user: self.acting.as_ref().map(User::from),
             source_ips: origin.as_slice(),
@@ -157,6 +157,16 @@ impl Record {
             request_object: body.map(Object::to_value),
         };
         self.log(code).append(&event);
+    }
+
+    /// The URI of an exec has its command, so all of it is kept.
+    fn uri_of(&self, action: &Action<'_>) -> &str {
+        let uri = self.uri.path_and_query().map_or("", |all| all.as_str());
+        if self.is_allowed && action.subresource == "exec" {
+            uri
+        } else {
+            cut(uri)
+        }
     }
 
     /// A deletion of many that is refused halfway may have deleted some.

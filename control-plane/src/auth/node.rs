@@ -71,6 +71,7 @@ pub(super) fn refusal(
         (Kind::Event, Change::Update(old, new)) => own::event(node, Some(old), new, state),
         (Kind::Pod, Change::Update(old, new)) => own::pod(node, old)
             .and_then(|()| own::pod_metadata(node, old, new))
+            .and_then(|()| own::pod_reason(node, old, new))
             .and_then(|()| own::pod_address(node, old, new, state)),
         (Kind::Pod, Change::Delete(pod)) => {
             own::pod(node, pod).and_then(|()| own::ending(node, pod))

@@ -113,7 +113,12 @@ fn token_secret(
     if !uid.is_empty() && account.is_none_or(|account| account.meta().uid.as_str() != uid) {
         return Some(Write::remove(secret));
     }
-    let account = account?;
+    // A new token would be revoked at once, and be made again without end.
+    let account = account.filter(|account| {
+        [secret, account]
+            .iter()
+            .all(|one| one.meta().deletion.is_none())
+    })?;
     let is_valid = |token: &String| {
         let verified = Jwt::parse(token).and_then(|jwt| account::verify(&jwt, authorities).ok());
         verified.is_some_and(|credential| credential.check(state, now).is_ok())

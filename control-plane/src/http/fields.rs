@@ -60,6 +60,7 @@ fn field(object: &Value, path: &str) -> String {
     let (path, absent) = match path {
         "source" => ("source.component", ""),
         "spec.hostNetwork" => (path, "false"),
+        "status.successful" => ("status.succeeded", "0"),
         "status.replicas" => (path, "0"),
         _ => (path, ""),
     };

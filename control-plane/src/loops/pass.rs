@@ -9,9 +9,10 @@ use skiff_api::{Key, Kind};
 use skiff_engine::event::{self, Note, Severity};
 use skiff_engine::plan::Controller;
 use skiff_engine::{Outcome, Stamper, State, Write, quota};
+use skiff_store::WRITE_BYTES;
 
-/// How long a plan rests that a quota had no room for.
-const OVER_QUOTA: Duration = Duration::from_secs(10);
+/// How long a plan rests that was refused.
+const REFUSED: Duration = Duration::from_secs(10);
 
 /// What a pass came to.
 #[derive(Clone, Debug, Default)]
@@ -68,32 +69,45 @@ impl Pass {
         taken
     }
 
-    /// Makes each plan pay its namespace's quotas. One that finds no room is replaced by an Event.
+    /// Makes each plan pay its namespace's quotas. One that finds no room there, or in an entry of the log,
+    /// is replaced by an Event: it must not hold up the others.
     pub fn charge(&mut self, state: &State, stamper: &mut Stamper) {
-        if state.list(Kind::ResourceQuota, None).next().is_none() {
-            return;
-        }
-        for (key, writes) in self.take_plans(|_| true) {
-            let writes = quota::charge(state, &key.namespace, writes).unwrap_or_else(|refusal| {
-                self.again.retain(|(other, _)| *other != key);
-                self.again.push((key.clone(), OVER_QUOTA));
-                let (severity, message) = (Severity::Warning, &refusal.message);
-                let note = |about| Note {
-                    about,
-                    severity,
-                    reason: "FailedCreate",
-                    message,
-                    source: "resourcequota-controller",
-                };
-                state
-                    .get(&key)
-                    .map(|about| event::record(state, &note(about), stamper))
-                    .into_iter()
-                    .collect()
-            });
+        let has_quotas = state.list(Kind::ResourceQuota, None).next().is_some();
+        let is_too_large = |write: &Write| write.size() > WRITE_BYTES;
+        for (key, writes) in self.take_plans(|write| has_quotas || is_too_large(write)) {
+            let writes = match quota::charge(state, &key.namespace, writes) {
+                Ok(writes) if writes.iter().any(is_too_large) => {
+                    let why = "the objects that must be written together are too large";
+                    self.refuse(state, &key, why, stamper)
+                }
+                Ok(writes) => writes,
+                Err(refusal) => self.refuse(state, &key, &refusal.message, stamper),
+            };
             self.planned.extend(std::iter::repeat_n(key, writes.len()));
             self.writes.extend(writes);
         }
+    }
+
+    /// Lets a key rest. Returns the Event that says why.
+    fn refuse(
+        &mut self,
+        state: &State,
+        key: &Key,
+        message: &str,
+        stamper: &mut Stamper,
+    ) -> Vec<Write> {
+        self.again.retain(|(other, _)| other != key);
+        self.again.push((key.clone(), REFUSED));
+        let note = state.get(key).map(|about| Note {
+            about,
+            severity: Severity::Warning,
+            reason: "FailedCreate",
+            message,
+            source: "controller-manager",
+        });
+        note.iter()
+            .map(|note| event::record(state, note, stamper))
+            .collect()
     }
 
     /// The keys of writes that were refused or whose outcome is unknown: to be planned again.

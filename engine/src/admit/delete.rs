@@ -115,8 +115,8 @@ pub enum Deletion {
 /// Decides a deletion.
 ///
 /// # Errors
-/// 409 if the object is not the one that the preconditions name, 403 for a namespace that the
-/// cluster needs.
+/// 409 if the object is not the one that the preconditions name, 403 for a namespace or a priority
+/// class that the cluster needs.
 pub fn delete(
     old: &Object,
     options: &DeleteOptions,
@@ -130,6 +130,10 @@ pub fn delete(
     )?;
     if key.kind == Kind::Namespace && PROTECTED.contains(&key.name.as_ref()) {
         let why = "this namespace may not be deleted";
+        return Err(Status::forbidden(key.kind, &key.name, why));
+    }
+    if key.kind == Kind::PriorityClass && key.name.starts_with("system-") {
+        let why = "this is a system priority class and cannot be deleted";
         return Err(Status::forbidden(key.kind, &key.name, why));
     }
     let mut value = old.to_value();

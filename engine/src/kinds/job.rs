@@ -21,6 +21,7 @@ pub(super) static RULES: Rules = Rules {
     validate,
     validate_update,
     warn,
+    selectable: &["status.successful"],
     columns: &[
         NAME,
         Column::text("Status", |job, _| status(job).into()),

@@ -45,6 +45,11 @@ fn validate(quota: &At<'_, '_>, errors: &mut Errors) {
             Some(measure) if scopes.len() + terms.len() > 0 && !measure.concerns(Kind::Pod) => {
                 errors.invalid_as(&limit, name, "unsupported scope applied to resource");
             }
+            Some(Measure::Compute(..))
+                if scopes.each().any(|scope| scope.text() == "BestEffort") =>
+            {
+                errors.invalid_as(&limit, name, "unsupported scope applied to resource");
+            }
             Some(_) if limit.text().starts_with('-') => {
                 errors.invalid(&limit, "must be greater than or equal to 0")
             }

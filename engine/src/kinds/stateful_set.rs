@@ -90,7 +90,13 @@ pub(crate) fn mount_claims(spec: &Value, pod: &mut Value, pod_name: &str) {
 }
 
 fn validate(set: &At<'_, '_>, errors: &mut Errors) {
+    /// Each costs a claim for every pod.
+    const CLAIMS_MAX: usize = 64;
     let (spec, mut mounted) = (set.field("spec"), set.value().cloned().unwrap_or_default());
+    let claims = spec.field("volumeClaimTemplates");
+    if claims.len() > CLAIMS_MAX {
+        return errors.forbidden(&claims, &format!("must have at most {CLAIMS_MAX} items"));
+    }
     if let Some((spec, template)) = spec.value().zip(mounted.pointer_mut("/spec/template")) {
         mount_claims(spec, template, "0");
     }
@@ -113,7 +119,7 @@ fn validate(set: &At<'_, '_>, errors: &mut Errors) {
     if !service.text().is_empty() {
         errors.problems(&service, service.text(), &names::dns_label(service.text()));
     }
-    for claim in spec.field("volumeClaimTemplates").each() {
+    for claim in claims.each() {
         metadata::validate_template(&claim.field("metadata"), errors);
         (rules(Kind::PersistentVolumeClaim).validate)(&claim, errors);
     }

@@ -183,6 +183,15 @@ pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     if parsed.is_empty() {
         return errors.invalid(selector, "empty selector is invalid for deployment");
     }
+    let own = match text(value, "/kind") {
+        "Deployment" => "pod-template-hash",
+        "StatefulSet" | "DaemonSet" => "controller-revision-hash",
+        _ => "",
+    };
+    let mut terms = items(value, "/spec/selector/matchExpressions").iter();
+    if selector.field("matchLabels").key(own).exists() || terms.any(|term| term["key"] == own) {
+        errors.forbidden(selector, &format!("the controller sets the label {own}"));
+    }
     let meta = template.field("metadata");
     let labels = meta.field("labels");
     if !parsed.matches(&Labels::from_json(labels.value())) {

@@ -5,7 +5,7 @@
 mod tests;
 
 use serde_json::{Value, json};
-use skiff_api::json::{flag, text};
+use skiff_api::json::{annotation, flag, text};
 use skiff_api::{Key, Kind, Millis, Object};
 
 use super::deletion::{self, Haste};
@@ -15,6 +15,9 @@ use crate::admit::{Propagation, entry};
 use crate::cron::{Schedule, zone};
 use crate::event::{self, Note, Severity};
 use crate::{Draft, Stamper, State, Write, kinds};
+
+/// The annotation of a Job with the time that it was started for.
+const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 pub(super) const CONTROLLER: Controller = Controller {
     name: "cron_job",
@@ -78,7 +81,8 @@ impl<'a> Timer<'a> {
         for job in jobs.into_iter().rev() {
             let value = job.to_value();
             let Some(end) = job::end(&value) else {
-                active.push(job);
+                // A Job that was started by hand is neither waited for nor replaced.
+                active.extend(Some(job).filter(|_| !annotation(&value, SCHEDULED).is_empty()));
                 continue;
             };
             let done = text(&value, "/status/completionTime");
@@ -160,10 +164,7 @@ impl<'a> Timer<'a> {
             .with_template(&spec["jobTemplate"])
             .with_meta("generation", 1.into())
             .with("status", json!({}));
-        job.annotate(
-            "batch.kubernetes.io/cronjob-scheduled-timestamp",
-            Some(&at.rfc3339()),
-        );
+        job.annotate(SCHEDULED, Some(&at.rfc3339()));
         (kinds::rules(Kind::Job).default)(&mut job.value);
         self.say_once(
             at,

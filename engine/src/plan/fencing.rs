@@ -75,7 +75,8 @@ impl Grantor {
             let news = sent
                 .get(&**name)
                 .filter(|sent| lease.answered != Some(**sent));
-            if let Some(sent) = news.filter(|_| !is_broken(node, stamper.at())) {
+            let should_leave = is_broken(node, stamper.at()) && has_ready_node(state);
+            if let Some(sent) = news.filter(|_| !should_leave) {
                 (lease.answered, lease.renewed) = (Some(*sent), now);
                 let grant = fencing.grants.entry(Arc::clone(name)).or_default();
                 grant.sent = *sent;

@@ -196,7 +196,10 @@ fn orphan(state: &State, owner: &Object, stamper: &Stamper, plan: &mut Plan) {
 /// Deletes the dependents, and takes the owner's finalizer once none is left that blocks it.
 fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, plan: &mut Plan) {
     let uid = &owner.meta().uid;
-    let dependents: Vec<&Object> = state.owned_by(uid).collect();
+    // An object of another namespace cannot have this owner, whatever uid it names.
+    let namespace = &owner.key().namespace;
+    let is_near = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
+    let dependents: Vec<&Object> = state.owned_by(uid).filter(is_near).collect();
     for dependent in dependents
         .iter()
         .filter(|object| object.meta().deletion.is_none())

@@ -19,7 +19,7 @@ use skiff_api::{Key, Kind, Millis, Object};
 use self::tally::Tally;
 use super::condition::{self, Condition};
 use super::deletion::{self, Haste, let_go};
-use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_ready};
+use super::workload::{self, BURST, BURST_BYTES, Workload, has_ended, is_deleted, is_ready};
 use super::{Controller, Plan, all, controller_key};
 use crate::admit::Propagation;
 use crate::event::Severity;
@@ -120,7 +120,13 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
     let over = pods
         .iter()
         .filter(|pod| is_tracked(pod) && !run::holds_place(job.spec, pod));
-    let over: Vec<&Object> = over.copied().take(BURST).collect();
+    let mut bytes = 0;
+    let fits = |pod: &&Object| {
+        let before = bytes;
+        bytes += pod.body().len();
+        before < BURST_BYTES
+    };
+    let over: Vec<&Object> = over.copied().take(BURST).take_while(fits).collect();
     over.iter().for_each(|pod| tally.count(pod));
     tally.write(&mut job);
     let running: Vec<&Object> = pods
@@ -146,13 +152,7 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
         }
         run::adjust(&mut job, &tally, pods);
     }
-    let terminating = running.iter().filter(|pod| is_deleted(pod)).count();
-    job.count("active", running.len() - terminating);
-    job.report("terminating", Some(terminating));
-    job.report(
-        "ready",
-        Some(running.iter().filter(|pod| is_ready(pod)).count()),
-    );
+    report(&mut job, &running);
     let (now, unchanged) = (
         job.now(),
         (!over.is_empty()).then(|| Write::unchanged(job.owner)),
@@ -167,6 +167,16 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
     );
     plan.again_if_written(now);
     plan
+}
+
+fn report(job: &mut Workload<'_>, running: &[&Object]) {
+    let terminating = running.iter().filter(|pod| is_deleted(pod)).count();
+    job.count("active", running.len() - terminating);
+    job.report("terminating", Some(terminating));
+    job.report(
+        "ready",
+        Some(running.iter().filter(|pod| is_ready(pod)).count()),
+    );
 }
 
 /// Follows `spec.suspend` in the status. The time of a resumed Job begins anew.

@@ -20,11 +20,13 @@ use super::{
 };
 use crate::event::{Note, Severity};
 use crate::quota::Quotas;
-use crate::{Change, Draft, Stamper, State, kinds, pod_security};
+use crate::{Change, Draft, Stamper, State, Write, kinds, pod_security};
 
 /// Pods made or deleted by one command: its bytes must fit a log entry and its apply must not
 /// hold up other writers. The next pass does the rest.
 pub(super) const BURST: usize = 500;
+/// The same in bytes. With a quota all writes of a plan are one group.
+pub(super) const BURST_BYTES: usize = 1 << 20;
 /// A pod that failed sooner than this after it was made keeps its place until then: what fails at
 /// once would otherwise be made again as fast as the cluster can.
 pub(super) const BACK_OFF: Duration = Duration::from_secs(10);
@@ -122,6 +124,7 @@ pub(super) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
         Kind::Pod | Kind::ControllerRevision => controllers_of(change, kind).collect(),
         Kind::Namespace => refused(Some(&object.key().name)),
         Kind::PriorityClass => refused(None),
+        Kind::Node if change.was.is_none() => refused(None),
         Kind::ConfigMap if *object.key() == pod_security::config_key() => refused(None),
         Kind::LimitRange | Kind::ResourceQuota | Kind::ServiceAccount => refused(namespace),
         _ => Vec::new(),
@@ -213,11 +216,21 @@ impl Workload<'_> {
         self.is_due(pod.meta().created.after(BACK_OFF))
     }
 
+    /// Whether this pass takes one more write after so many of its sort. If not, another pass follows.
+    fn has_room(&mut self, count: usize) -> bool {
+        let bytes: usize = self.plan.writes.iter().map(Write::size).sum();
+        let has_room = count < BURST && bytes < BURST_BYTES;
+        if !has_room {
+            self.plan.look_again(self.now());
+        }
+        has_room
+    }
+
     /// Deletes a pod with its own grace.
     pub(super) fn delete(&mut self, pod: &Object) {
-        if self.deleted.len() >= BURST {
-            self.plan.look_again(self.now());
-        } else if let Some(write) = deletion::delete_pod(self.state, pod, self.stamper) {
+        if self.has_room(self.deleted.len())
+            && let Some(write) = deletion::delete_pod(self.state, pod, self.stamper)
+        {
             self.plan.writes.push(write);
             self.deleted.push(pod.clone());
         }

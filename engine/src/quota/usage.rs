@@ -109,8 +109,10 @@ impl Measure {
             Self::Count(_) | Self::Pods | Self::Claims(_) => 1,
             Self::Compute(list, resource) => {
                 let of = |holder: &Value| amount(resource, &holder["resources"][list][resource]);
-                let own = of(spec).unwrap_or_else(|| {
-                    Requests::peak(spec, |container| of(container).unwrap_or(0))
+                // A pod's own limit holds for each container, not for their sum.
+                let whole = of(spec);
+                let own = whole.filter(|_| *list != "limits").unwrap_or_else(|| {
+                    Requests::peak(spec, |container| of(container).or(whole).unwrap_or(0))
                 });
                 own.saturating_add(
                     amount(resource, &spec["overhead"][resource])

@@ -116,14 +116,7 @@ impl Agent {
             welcome: self.welcome.clone(),
         });
         self.tasks.spawn(tunnel.keep_all(self.servers.subscribe()));
-        let directory = Directory {
-            client: self.client.clone(),
-            home: self.home.clone(),
-            known: self.servers.clone(),
-            authorities: self.authorities.clone(),
-            news,
-        };
-        self.tasks.spawn(directory.run(links.clone()));
+        self.tasks.spawn(self.directory(news).run(links.clone()));
         let keeper = NodeKeeper {
             client: self.client.clone(),
             facts: self.facts.clone(),
@@ -134,6 +127,16 @@ impl Agent {
         };
         let until = stop.clone();
         self.once_welcome(async move { keeper.run(links, until).await });
+    }
+
+    fn directory(&self, news: Arc<Notify>) -> Directory {
+        Directory {
+            client: self.client.clone(),
+            home: self.home.clone(),
+            known: self.servers.clone(),
+            authorities: self.authorities.clone(),
+            news,
+        }
     }
 
     /// Says how the network is, and up to which revision the catalog is in effect here.

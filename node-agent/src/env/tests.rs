@@ -211,7 +211,7 @@ fn variables_are_expanded() {
         ("something else behind a dollar", "$A", "$A"),
     ];
     for (name, text, expected) in cases {
-        assert_eq!(expand(text, &env), expected, "{name}");
+        assert_eq!(expand(&[text.into()], &env), [expected], "{name}");
     }
 }
 
@@ -247,4 +247,19 @@ fn variables_of_services_are_there_and_give_way() {
         env,
         "CART_PORT=own CART_SERVICE_HOST=given URL=http://given"
     );
+}
+
+#[test]
+fn variables_that_double_come_to_an_end() {
+    let mut env = vec![json!({"name": "A", "value": "$(A)$(A)"}); 30];
+    env[0]["value"] = "x".into();
+    assert_eq!(
+        environment(json!({"env": env})).unwrap_err(),
+        "the environment has more than 8 MiB"
+    );
+    let words = expand(
+        &vec!["$(A)".into(); 100],
+        &[("A".into(), "x".repeat(1 << 20))],
+    );
+    assert!(words.concat().len() < 2 * BYTES_MAX);
 }

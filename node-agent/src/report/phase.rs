@@ -17,11 +17,10 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
     if let Some(known) = known_end(facts) {
         return known;
     }
-    // The successor of a pod that has ended may start at once.
+    // A pod that has ended takes no room and no quota, and its successor may start at once.
     let is_ending =
         facts.pod.evicted.is_some() || facts.pod.deadline.is_some_and(|at| at <= facts.now);
-    if is_ending && crate::fence::is_fenced(facts.pod) && reported.iter().any(Reported::is_running)
-    {
+    if is_ending && reported.iter().any(Reported::is_running) {
         return ("Running", Cause::default());
     }
     if let Some(why) = &facts.pod.evicted {

@@ -160,9 +160,11 @@ async fn the_heart_beats_at_once_and_every_second() {
     let mut body = sender.send_request(request).await.unwrap().into_body();
     for seq in 0..3_u32 {
         let line = body.frame().await.unwrap().unwrap().into_data().unwrap();
+        let beat: Value = serde_json::from_slice(&line).unwrap();
+        let sent = beat["sentMillis"].as_u64().unwrap();
         assert_eq!(
-            serde_json::from_slice::<Value>(&line).unwrap(),
-            json!({"agentId": "id", "seq": seq})
+            beat,
+            json!({"agentId": "id", "seq": seq, "sentMillis": sent})
         );
         assert!(line.ends_with(b"\n"));
         assert_eq!(began.elapsed().as_secs(), u64::from(seq), "beat {seq}");

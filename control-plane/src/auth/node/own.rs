@@ -151,6 +151,15 @@ pub(super) fn pod_metadata(node: &str, old: &Object, new: &Object) -> Allowed {
     refuse(node, "metadata", fields)
 }
 
+/// A lost pod is replaced and takes no quota: only the servers say that one is.
+pub(super) fn pod_reason(node: &str, old: &Object, new: &Object) -> Allowed {
+    let is_lost = |pod: &Object| pod.pod().is_some_and(|view| view.lost);
+    if is_lost(new) && !is_lost(old) {
+        return Err(format!("node {node:?} is not allowed to call a pod lost"));
+    }
+    Ok(())
+}
+
 /// Services and network policies go by the address of a pod: it must be one that the node has to give,
 /// or the node's own for a pod on the host's network.
 pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State) -> Allowed {

@@ -360,3 +360,15 @@ fn a_pod_has_one_address_whatever_field_tells_it() {
     assert!(refusal("n1", None, Change::Update(&old, &old), &state()).is_none());
     assert!(refusal("n1", None, Change::Update(&old, &new), &state()).is_some());
 }
+
+#[test]
+fn a_node_takes_back_that_a_pod_is_lost_and_never_says_it() {
+    let [well, lost] = ["", skiff_api::NODE_LOST].map(|reason| {
+        object(
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d"},
+            "spec": {"nodeName": "n1"}, "status": {"reason": reason}}),
+        )
+    });
+    assert!(refusal("n1", None, Change::Update(&lost, &well), &state()).is_none());
+    assert!(refusal("n1", None, Change::Update(&well, &lost), &state()).is_some());
+}

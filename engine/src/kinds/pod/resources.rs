@@ -1,5 +1,7 @@
 //! A container's requests and limits.
 
+use serde_json::Value;
+use skiff_api::Requests;
 use skiff_api::quantity::{self, InvalidQuantity};
 
 use crate::admit::field::{At, Errors};
@@ -38,6 +40,45 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
                 limit.text()
             );
             errors.invalid_as(&requests, request.text(), &detail);
+        }
+    }
+}
+
+/// Checks the resources of a whole pod. Quotas and the scheduler count them in place of its containers'.
+pub(super) fn validate_whole(spec: &At<'_, '_>, errors: &mut Errors) {
+    let (whole, Some(pod)) = (spec.field("resources"), spec.value()) else {
+        return;
+    };
+    validate(&whole, errors);
+    for list in ["requests", "limits"] {
+        let amounts = whole.field(list);
+        for (name, _) in amounts.entries() {
+            let of = |container: &Value| {
+                parse(
+                    name,
+                    At::root(container)
+                        .field("resources")
+                        .field(list)
+                        .key(name)
+                        .text(),
+                )
+                .unwrap_or(0)
+            };
+            let (needed, what) = if list == "requests" {
+                (Requests::peak(pod, of), "aggregate container requests")
+            } else {
+                let all = ["containers", "initContainers"]
+                    .into_iter()
+                    .filter_map(|list| pod[list].as_array());
+                (
+                    all.flatten().map(of).max().unwrap_or(0),
+                    "each container's limit",
+                )
+            };
+            let at = amounts.key(name);
+            if parse(name, at.text()).is_ok_and(|amount| amount < needed) {
+                errors.invalid(&at, &format!("must be greater than or equal to {what}"));
+            }
         }
     }
 }

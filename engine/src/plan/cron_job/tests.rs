@@ -100,3 +100,16 @@ fn a_week_of_sleep_is_one_run_and_no_time_runs_again() {
     world.wait(2 * HOUR);
     assert_eq!(world.list(Kind::Job), []);
 }
+
+#[test]
+fn a_job_that_was_started_by_hand_runs_beside_the_others() {
+    for policy in ["Forbid", "Replace"] {
+        let (mut world, key) = with(Kind::CronJob, json!({"concurrencyPolicy": policy}));
+        let job = world.admit(Kind::Job, json!({})).unwrap();
+        let owned = crate::Draft::of(world.state.get(&job).unwrap())
+            .owned_by(world.state.get(&key).unwrap());
+        world.apply(owned.write().into_iter().collect());
+        world.wait(HOUR);
+        assert_eq!(world.list(Kind::Job).len(), 2, "{policy}");
+    }
+}

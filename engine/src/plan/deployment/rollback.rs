@@ -1,7 +1,7 @@
 //! Takes a Deployment with the annotation [`AUTO_ROLLBACK`] back to its last good revision when its
 //! rollout has exceeded `progressDeadlineSeconds`.
 
-use skiff_api::json;
+use skiff_api::{Labels, json};
 
 use super::rollout::{Rollout, Set};
 use super::{SOURCE, history, progress};
@@ -40,10 +40,18 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
         new.draft.annotate(GOOD, Some("true"));
     }
     let is_good = |set: &Set| !json::annotation(&set.draft.value, GOOD).is_empty();
+    // The template of an adopted ReplicaSet may be one that the Deployment cannot have.
+    let selector = super::selector(deployment);
+    let fits = |set: &Set| {
+        let labels = Labels::from_json(set.draft.value.pointer("/spec/template/metadata/labels"));
+        selector
+            .as_ref()
+            .is_some_and(|selector| selector.matches(&labels))
+    };
     let serving = rollout
         .old
         .iter_mut()
-        .filter(|set| is_good(set) || set.size.available > 0);
+        .filter(|set| (is_good(set) || set.size.available > 0) && fits(set));
     let good = serving.max_by_key(|set| (is_good(set), history::revision(set)));
     let (Some(good), Some(why)) = (good, progress::failure(deployment)) else {
         return;
@@ -58,23 +66,28 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
     let mut template = good.draft.value["spec"]["template"].clone();
     entry(&mut template["metadata"], "labels").remove(HASH_LABEL);
     deployment["spec"]["template"] = template;
+    announce(rollout, &message, stamper, plan);
+}
+
+fn announce(rollout: &mut Rollout<'_>, message: &str, stamper: &mut Stamper, plan: &mut Plan) {
     let told = Condition {
         kind: ROLLED_BACK,
         status: "True",
         reason: "RolloutFailed",
-        message: &message,
+        message,
     };
-    condition::set(&mut deployment["status"], &told, stamper.at());
+    condition::set(&mut rollout.draft.value["status"], &told, stamper.at());
     let note = Note {
         about: rollout.deployment,
         severity: Severity::Warning,
         reason: ROLLED_BACK,
-        message: &message,
+        message,
         source: SOURCE,
     };
     plan.note(rollout.state, &note, stamper);
-    rollout
-        .draft
-        .annotate(RESTORED, Some(&(generation + 1).to_string()));
+    rollout.draft.annotate(
+        RESTORED,
+        Some(&(rollout.deployment.meta().generation + 1).to_string()),
+    );
     plan.look_again(stamper.at());
 }

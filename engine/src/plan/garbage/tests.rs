@@ -206,3 +206,16 @@ fn a_namespace_goes_with_all_that_is_in_it() {
     let kinds: Vec<Kind> = world.state.objects().map(Object::kind).collect();
     assert_eq!(kinds, [Kind::Node]);
 }
+
+#[test]
+fn an_object_of_another_namespace_blocks_no_deletion() {
+    let mut world = World::new(1);
+    put(&mut world, "a");
+    let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "a", "uid": "u-a", "blockOwnerDeletion": true});
+    world.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "e"}}));
+    world.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata":
+        {"name": "b", "namespace": "e", "finalizers": ["a/b"], "ownerReferences": [owner]}}));
+    ask(&mut world, &key("a"), Propagation::Foreground);
+    world.settle();
+    assert!(world.state.get(&key("a")).is_none());
+}

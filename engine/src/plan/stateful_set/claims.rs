@@ -100,7 +100,7 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
         && !items(pod, "/spec/volumes").iter().any(is_pinned)
 }
 
-/// Whether a claim's data is on one node, or will be.
+/// Whether a claim's data is on one node, or may come to be.
 fn is_local(state: &State, claim: &Value) -> bool {
     if let Some(volume) = state.get(&Key::cluster(
         Kind::PersistentVolume,
@@ -108,7 +108,7 @@ fn is_local(state: &State, claim: &Value) -> bool {
     )) {
         return volume.to_value()["spec"]["nodeAffinity"].is_object();
     }
-    volume::class_of(state, claim).is_some_and(|class| {
+    volume::class_of(state, claim).is_none_or(|class| {
         let is_ours = class["provisioner"] == volume::LOCAL
             || class["provisioner"] == skiff_api::volume::DOCKER;
         (is_ours || class["volumeBindingMode"] == "WaitForFirstConsumer")

@@ -150,11 +150,14 @@ fn claims_stay_unless_the_policy_says_otherwise() {
 fn only_pods_that_can_move_are_fenced() {
     let opted_out =
         json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "false"}}}});
+    let mut classless = claims();
+    classless[0]["spec"]["storageClassName"] = "manual".into();
     let rows = [
         ("n1", json!({}), false),
         ("n2", json!({}), true),
         ("n2", opted_out, false),
         ("n2", json!({"volumeClaimTemplates": claims()}), false),
+        ("n2", json!({"volumeClaimTemplates": classless}), false),
     ];
     for (node, spec, is_fenced) in rows {
         let mut world = World::new(1);

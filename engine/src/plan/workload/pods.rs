@@ -6,11 +6,11 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Status, json};
 
-use super::{BURST, Workload, reload};
+use super::{Workload, reload};
 use crate::kinds::{self, limits};
 use crate::quota::Quotas;
 use crate::stamp::digest;
-use crate::{Draft, Stamper, Write, pod_security, priority, service_account};
+use crate::{Draft, Stamper, State, Write, pod_security, priority, service_account};
 
 /// With five letters behind it, the longest name that can be a pod's host name.
 const PREFIX_MAX: usize = 58;
@@ -58,8 +58,7 @@ impl Workload<'_> {
 
     /// Admits and creates a pod or a claim. With `None` no more can be created in this pass.
     pub(in crate::plan) fn create(&mut self, draft: Draft) -> Option<Object> {
-        if self.created.len() >= BURST {
-            self.plan.look_again(self.now());
+        if !self.has_room(self.created.len()) {
             return None;
         }
         let object = self.admit(draft).map_err(|why| self.refuse(why)).ok()?;
@@ -86,6 +85,7 @@ impl Workload<'_> {
             limits::admit_template(state, namespace, &name, pod)
                 .map_err(|status| status.message)?;
             let why = service_account::refusal(state, namespace, pod)
+                .or_else(|| missing_node(state, pod))
                 .or_else(|| priority::refusal(state, pod))
                 .or_else(|| pod_security::refusal(state, namespace, pod));
             let why = why
@@ -112,4 +112,11 @@ impl Workload<'_> {
             .map_err(|why| forbidden(object.kind(), why))?;
         Ok(object)
     }
+}
+
+/// A pod of a node that does not exist would be collected and made again without end.
+fn missing_node(state: &State, pod: &Value) -> Option<String> {
+    let node = Key::cluster(Kind::Node, json::text(pod, "/spec/nodeName"));
+    (!node.name.is_empty() && state.get(&node).is_none())
+        .then(|| format!("node {} does not exist", node.name))
 }

@@ -8,11 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, json};
 
+use super::BURST_BYTES;
 use crate::admit::entry;
+use crate::event::{self, Note, Severity};
 use crate::kinds::RELOAD;
 use crate::plan::{dependents, is_open, mentions};
+use crate::quota::Quotas;
 use crate::stamp::{digest, letters};
-use crate::{Change, Draft, Stamper, State, Write, references::config_references};
+use crate::{Change, Draft, Expect, Stamper, State, Write, references::config_references};
 
 /// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
 const COPIES: &str = "skiff.io/config-copies";
@@ -66,25 +69,32 @@ pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper
         .collect();
     let (before, mut after) = (copies(template), Copies::new());
     let (mut writes, mut current) = (Vec::new(), BTreeSet::new());
+    let mut quotas = Quotas::read(state, namespace);
     for key in named {
         let label = format!("{}/{}", key.kind, key.name);
         let exists = |name: &&String| state.get(&Key::new(key.kind, namespace, name)).is_some();
         let mut chosen = before.get(&label).filter(exists).cloned();
-        if let Some(original) = state.get(&key) {
+        if let Some(original) = state.get(&key).filter(|one| !is_authority(one)) {
             let (name, write) = copy(state, owner, original, stamper);
-            // Without news the template keeps its copy: it may have been rolled back.
-            chosen = chosen.filter(|_| write.is_none()).or(Some(name.clone()));
+            match write {
+                // Without news the template keeps its copy: it may have been rolled back.
+                None => drop(chosen.get_or_insert_with(|| name.clone())),
+                // The next pass makes the others.
+                Some(_) if writes.iter().map(Write::size).sum::<usize>() > BURST_BYTES => {}
+                Some(write) => match pay(&mut quotas, &write) {
+                    Ok(()) => {
+                        chosen = Some(name.clone());
+                        writes.push(write);
+                    }
+                    Err(why) => writes.extend(complain(state, owner, &label, &why, stamper)),
+                },
+            }
             current.insert(name);
-            writes.extend(write);
         }
         after.extend(chosen.map(|name| (label, name)));
     }
     if after != before {
-        let annotations = entry(&mut template["metadata"], "annotations");
-        annotations.remove(COPIES);
-        if !after.is_empty() {
-            annotations.insert(COPIES.into(), serde_json::json!(after).to_string().into());
-        }
+        name_copies(template, &after);
     }
     writes.extend(
         unused(state, owner)
@@ -92,6 +102,50 @@ pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper
             .map(Write::remove),
     );
     draft.write().into_iter().chain(writes).reduce(Write::and)
+}
+
+fn name_copies(template: &mut Value, copies: &Copies) {
+    let annotations = entry(&mut template["metadata"], "annotations");
+    annotations.remove(COPIES);
+    if !copies.is_empty() {
+        annotations.insert(COPIES.into(), serde_json::json!(copies).to_string().into());
+    }
+}
+
+/// Whether a Secret is the cluster's CA. No node may read that, under any name.
+fn is_authority(original: &Object) -> bool {
+    original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
+}
+
+/// Takes the room of a new copy.
+fn pay(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
+    match write {
+        Write::Put {
+            expect: Expect::Absent,
+            object,
+        } => quotas.take(None, object),
+        Write::Put { .. } | Write::Delete { .. } | Write::Group(_) => Ok(()),
+    }
+}
+
+/// Says once that a copy has no room. The workload goes on with what it has.
+fn complain(
+    state: &State,
+    owner: &Object,
+    label: &str,
+    why: &str,
+    stamper: &mut Stamper,
+) -> Option<Write> {
+    let note = Note {
+        about: owner,
+        severity: Severity::Warning,
+        reason: "FailedReload",
+        message: &format!("No copy of {label} can be made: {why}"),
+        source: &super::source(owner.kind()),
+    };
+    event::last_recorded(state, &note)
+        .is_none()
+        .then(|| event::record(state, &note, stamper))
 }
 
 /// The name of the copy of an object's content, and the write that makes it the newest copy.
@@ -106,7 +160,14 @@ fn copy(
     let mut known: Vec<_> = owned
         .filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name)
         .collect();
-    known.sort_by_key(|(_, copy)| json::annotation(copy, TAKEN).parse::<u64>().ok());
+    // Only a client can have written a revision that has not come.
+    let taken_at = |copy: &Value| {
+        json::annotation(copy, TAKEN)
+            .parse::<u64>()
+            .ok()
+            .filter(|at| *at <= state.revision().0)
+    };
+    known.sort_by_key(|(_, copy)| taken_at(copy));
     let same = known
         .iter()
         .rposition(|(_, copy)| CONTENT.iter().all(|field| copy[field] == value[field]));

@@ -44,11 +44,29 @@ fn changed_configuration_rolls_and_an_old_revision_has_the_old_one() {
             world.patch(map.key(), json!({"data": {"k": next}}));
             assert_eq!(content(&mut world), next);
         }
+        let mut maps = world.list(Kind::ConfigMap);
         assert_eq!(
-            world.list(Kind::ConfigMap).len(),
+            maps.len(),
             3,
             "{kind}: the original, and a copy for each revision"
         );
+
+        maps.retain(|one| one.to_value()["data"]["k"] == "d");
+        world.patch(
+            maps[0].key(),
+            json!({"metadata": {"annotations": {"skiff.io/copied-at": "999999"}}}),
+        );
+        world
+            .admit(Kind::ResourceQuota, json!({"hard": {"configmaps": "3"}}))
+            .unwrap();
+        world.patch(map.key(), json!({"data": {"k": "e"}}));
+        world.apply(vec![crate::Write::remove(&world.active()[0])]);
+        assert_eq!(
+            content(&mut world),
+            "c",
+            "{kind} goes on without room for a copy"
+        );
+        assert_eq!(world.said("FailedReload").len(), 1);
     }
 }
 
@@ -73,8 +91,26 @@ fn a_failed_rollout_is_undone_once() {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one table")]
 fn what_cannot_work_is_refused() {
+    let without =
+        |key| json!({"selector": {"matchExpressions": [{"key": key, "operator": "DoesNotExist"}]}});
+    let beyond = |list: &str| {
+        let container = json!({"name": "c", "image": "i", "resources": {list: {"cpu": "2"}}});
+        json!({"template": {"spec": {"resources": {list: {"cpu": "1"}}, "containers": [container]}}})
+    };
     let rows = [
+        (
+            Kind::ResourceQuota,
+            json!({"hard": {"cpu": "1"}, "scopes": ["BestEffort"]}),
+            "unsupported scope",
+        ),
+        (
+            Kind::Job,
+            beyond("requests"),
+            "aggregate container requests",
+        ),
+        (Kind::Job, beyond("limits"), "each container's limit"),
         (
             Kind::Job,
             json!({"template": {"spec": {"restartPolicy": null}}}),
@@ -116,6 +152,21 @@ fn what_cannot_work_is_refused() {
             "Unsupported value",
         ),
         (
+            Kind::StatefulSet,
+            json!({"volumeClaimTemplates": vec![json!({}); 65]}),
+            "at most 64",
+        ),
+        (
+            Kind::StatefulSet,
+            without("controller-revision-hash"),
+            "sets the label",
+        ),
+        (
+            Kind::Deployment,
+            without("pod-template-hash"),
+            "sets the label",
+        ),
+        (
             Kind::DaemonSet,
             json!({"updateStrategy": {"rollingUpdate": {"maxSurge": 1}}}),
             "may not be set",
@@ -140,4 +191,25 @@ fn what_cannot_work_is_refused() {
         let said = World::new(1).admit(kind, spec).unwrap_err();
         assert!(said.contains(why), "{said}");
     }
+}
+
+#[test]
+fn no_pod_is_made_for_a_node_that_does_not_exist() {
+    for kind in [Kind::ReplicaSet, Kind::StatefulSet, Kind::Job] {
+        let (world, _) = with(kind, json!({"template": {"spec": {"nodeName": "typo"}}}));
+        assert!(
+            world.said("FailedCreate")[0].ends_with("node typo does not exist"),
+            "{kind}"
+        );
+    }
+}
+
+#[test]
+fn large_pods_are_made_in_several_passes() {
+    let large = json!({"metadata": {"annotations": {"a": "x".repeat(200_000)}}});
+    let (mut world, key) = with(Kind::ReplicaSet, json!({"template": large}));
+    world.change(&key, |set| set["spec"]["replicas"] = 40.into());
+    let plan = super::plan(&world.state.clone(), &key, &mut world.stamper());
+    assert!(plan.writes.iter().map(crate::Write::size).sum::<usize>() < 2 * super::BURST_BYTES);
+    assert_eq!(plan.again_at, Some(world.now));
 }

@@ -17,6 +17,22 @@ async fn a_deadline_is_told_of_the_pods_that_it_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_past_its_deadline_has_ended_only_with_its_containers() {
+    let rig = Rig::new(Images::All);
+    rig.sim.hold(Step::StopContainer);
+    let mut pod = pod("web", json!([{"name": "a", "image": "shop:1"}]));
+    pod["spec"]["activeDeadlineSeconds"] = json!(5);
+    rig.apply(pod);
+    rig.after(Duration::from_secs(8)).await;
+    assert_eq!(rig.status("web")["phase"], "Running");
+    rig.sim.release(Step::StopContainer);
+    rig.until_status("web", "Failed", |status| {
+        status["reason"] == "DeadlineExceeded"
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_container_of_an_ended_pod_is_being_created() {
     let inits = json!([{"name": "i", "image": "shop:1"}, {"name": "j", "image": "shop:1"}]);
     for inits in [json!([]), inits] {
