@@ -191,7 +191,7 @@ pub(crate) enum Ask {
     /// Change one thing of a workload
     #[command(subcommand)]
     Set(SetCommand),
-    /// Watch and steer how a Deployment changes
+    /// Watch and steer how a Deployment, a StatefulSet or a DaemonSet changes
     #[command(subcommand)]
     Rollout(Rollout),
     /// Delete objects

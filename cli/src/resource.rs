@@ -229,7 +229,11 @@ mod tests {
             ("po,deploy", "Pod[] Deployment[]"),
             ("pod a b", "Pod[a b]"),
             ("pod/a pod/b deploy/c", "Pod[a b] Deployment[c]"),
-            ("all", "Pod[] Service[] Deployment[] ReplicaSet[]"),
+            (
+                "all",
+                "Pod[] Service[] ReplicationController[] DaemonSet[] Deployment[] ReplicaSet[] StatefulSet[] \
+                 HorizontalPodAutoscaler[] CronJob[] Job[]",
+            ),
             (
                 "widgets",
                 "the server doesn't have a resource type \"widgets\"",

@@ -1,17 +1,19 @@
 //! `apply --wait`: follows what was applied until it is ready, has failed, or the time is over.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
-use tokio::time::{Instant, sleep};
+use skiff_client::{Event, ListOptions, Watcher};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::connect::Cluster;
 use crate::error::{CliError, EXIT_TIMEOUT};
 use crate::print::{self, Progress};
-use crate::resource;
 use crate::rollout::state::{self, State};
 use crate::rollout::{LOOK_INTERVAL, blocking};
+use crate::{json, resource};
 
 /// Waits until every object that can be unready is ready, and says so of each.
 pub(crate) async fn until_ready(
@@ -38,9 +40,9 @@ pub(crate) async fn follow(
         .iter()
         .filter(|key| can_be_unready(key.kind))
         .collect();
-    let mut progress = Progress::default();
+    let (mut progress, mut jobs) = (Progress::default(), Jobs::new());
     loop {
-        let Some(unready) = look(cluster, &keys).await? else {
+        let Some(unready) = look(cluster, &keys, &mut jobs).await? else {
             return Ok(());
         };
         if Instant::now() >= deadline {
@@ -66,10 +68,14 @@ struct Unready<'a> {
 }
 
 /// Looks at all objects; one that has failed is an error.
-async fn look<'a>(cluster: &Cluster, keys: &[&'a Key]) -> Result<Option<Unready<'a>>, CliError> {
+async fn look<'a>(
+    cluster: &Cluster,
+    keys: &[&'a Key],
+    jobs: &mut Jobs,
+) -> Result<Option<Unready<'a>>, CliError> {
     let mut first: Option<Unready<'a>> = None;
     for key in keys {
-        let object: Value = cluster.client.get(key).await?;
+        let object = read(cluster, key, jobs).await?;
         match state::judge(key.kind, &object) {
             State::Done(_) => {}
             State::Failed(why) => {
@@ -95,6 +101,49 @@ async fn look<'a>(cluster: &Cluster, keys: &[&'a Key]) -> Result<Option<Unready<
         }
     }
     Ok(first)
+}
+
+/// The Jobs as they were last read.
+type Jobs = BTreeMap<Key, Value>;
+
+/// Reads an object. A Job may be removed the moment that it ends; then its last form counts.
+async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, CliError> {
+    let object = match (cluster.client.get::<Value>(key).await, jobs.get(key)) {
+        (Err(gone), Some(seen)) if gone.is_not_found() => {
+            last_form(cluster, key, seen).await.ok_or(gone)?
+        }
+        (found, _) => found?,
+    };
+    if key.kind == Kind::Job {
+        jobs.insert(key.clone(), object.clone());
+    }
+    Ok(object)
+}
+
+/// The form in which a Job that is gone has ended, if it has.
+async fn last_form(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
+    /// The server has the changes at hand.
+    const CHANGE_MAX: Duration = Duration::from_secs(5);
+    let options = ListOptions::field(format!("metadata.name={}", key.name));
+    let mut watcher = Watcher::new(
+        cluster.client.clone(),
+        key.kind,
+        Some(key.namespace.to_string()),
+        options,
+    )
+    .from_revision(json::text(seen, "/metadata/resourceVersion"));
+    let mut job = seen.clone();
+    while matches!(state::judge(key.kind, &job), State::Waiting(_)) {
+        job = match Box::pin(timeout(CHANGE_MAX, watcher.next()))
+            .await
+            .ok()?
+            .ok()?
+        {
+            Event::Applied(job) => job,
+            Event::Deleted(_) | Event::Restarted(_) => return None,
+        };
+    }
+    Some(job)
 }
 
 impl Unready<'_> {

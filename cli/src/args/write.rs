@@ -110,10 +110,10 @@ pub(crate) enum SetCommand {
     },
 }
 
-/// Deployments to steer.
+/// Workloads to steer.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RolloutTarget {
-    /// deployment/NAME…
+    /// deployment/NAME…, statefulset/NAME… or daemonset/NAME…
     #[arg(required = true, value_name = "TYPE/NAME")]
     pub resources: Vec<String>,
 }

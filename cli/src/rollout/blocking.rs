@@ -7,7 +7,7 @@ use skiff_client::{ClientError, ListOptions};
 use crate::connect::Cluster;
 use crate::json;
 
-/// The first pod, by name, that keeps a workload from being ready: `pod "x": cause`.
+/// The first pod, by name, that keeps a workload from being ready: `pod "x": cause`; or why no pod is made.
 pub(crate) async fn first(
     cluster: &Cluster,
     kind: Kind,
@@ -15,6 +15,9 @@ pub(crate) async fn first(
 ) -> Result<Option<String>, ClientError> {
     if kind == Kind::Pod {
         return Ok(cause(object));
+    }
+    if let Some(why) = refusal(object) {
+        return Ok(Some(why));
     }
     let selector = object.pointer("/spec/selector").unwrap_or(&Value::Null);
     let Ok(selector) = LabelSelector::from_json(selector) else {
@@ -38,6 +41,15 @@ pub(crate) async fn first(
         .await?
         .items;
     Ok(pick(&owner, &pods))
+}
+
+fn refusal(workload: &Value) -> Option<String> {
+    let mut found = ["ReplicaFailure", "Queued"]
+        .into_iter()
+        .filter_map(|kind| json::condition(workload, kind));
+    found
+        .find(|one| one["status"] == "True")
+        .map(|one| json::text(one, "/message").to_owned())
 }
 
 /// The ReplicaSet of a Deployment's newest revision.

@@ -114,6 +114,11 @@ fn rolling(kind: Kind, object: &Value, counts: [&str; 3]) -> State {
         format!("{updated} out of {to_update} new pods have been updated")
     } else if available < wanted {
         format!("{available} of {wanted} pods are available")
+    } else if to_update == 0 && updated < wanted {
+        return State::Done(format!(
+            "{name} is available; its strategy leaves {} pods at an older revision",
+            wanted - updated
+        ));
     } else {
         return State::Done(format!("{name} successfully rolled out"));
     };

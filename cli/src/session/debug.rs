@@ -96,7 +96,7 @@ fn debugger(args: &DebugArgs, name: &str) -> Value {
         json!({
             "name": name, "image": args.image, "imagePullPolicy": args.image_pull_policy, words: args.command,
             "env": env, "stdin": args.stdio.stdin, "tty": args.stdio.tty, "securityContext": rights,
-            "targetContainerName": args.target,
+            "stdinOnce": args.stdio.stdin && !args.stdio.tty, "targetContainerName": args.target,
         }),
     );
     container

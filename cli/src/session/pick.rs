@@ -55,6 +55,13 @@ pub(super) async fn pod(
         if let Some(pod) = best(&pods.items) {
             return Ok(pod.clone());
         }
+        // No other pod will come. Whoever needs a running one says so.
+        let has_ended = ["Complete", "Failed"]
+            .iter()
+            .any(|end| field::condition(object, end).is_some());
+        if let Some(pod) = pods.items.last().filter(|_| has_ended) {
+            return Ok(Value::clone(pod));
+        }
         if began.elapsed() >= args.pod_running_timeout {
             return Err(failed(
                 format!("cannot connect to {}", args.pod),
