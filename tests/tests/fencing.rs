@@ -1,5 +1,6 @@
 //! A StatefulSet leaves a node that has failed, and never runs twice: by both Engines' time stamps, and by
-//! the file that its pods write to. `SKIFF_FENCING_ROUNDS=20` repeats each fault; the times are printed.
+//! the file that its pods write to. A Deployment's pod beside it is replaced as well.
+//! `SKIFF_FENCING_ROUNDS=20` repeats each fault; the times are printed.
 
 use std::time::{Duration, Instant};
 
@@ -38,6 +39,12 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "mountPath": "/data"}]);
     let (api, apps) = (world.cluster.api(), "/apis/apps/v1/namespaces/default");
     api.create(&format!("{apps}/statefulsets"), &set);
+
+    let mut web = given::deployment("web", 1, "trap exit TERM; sleep 9999 & wait");
+    let beside = json!({"labelSelector": {"matchLabels": {"app": "db"}}, "topologyKey": "kubernetes.io/hostname"});
+    web["spec"]["template"]["spec"]["affinity"] = json!({"podAffinity": {
+        "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "podAffinityTerm": beside}]}});
+    api.create(&format!("{apps}/deployments"), &web);
 
     an_upgrade_of_the_agent_stops_nothing(&mut world);
     let rounds = std::env::var("SKIFF_FENCING_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
@@ -88,8 +95,31 @@ fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     assert_eq!(database(world), (node, container));
 }
 
+/// Waits until another container of a workload is ready, and says after what time.
+fn successor(
+    world: &World,
+    app: &str,
+    old: &str,
+    (fault, began): (Fault, Instant),
+) -> (usize, String) {
+    let found = wait::until("another container serves", PODS_MAX, || {
+        let pods = world.cluster.pods("default", &format!("app={app}"));
+        let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True");
+        let found = ready.map(place).find(|(_, new)| new != old);
+        found.ok_or_else(|| pods.iter().map(summary).collect())
+    });
+    println!(
+        "{fault:?}: {app} is ready again after {} ms",
+        began.elapsed().as_millis()
+    );
+    found
+}
+
 fn survive(world: &mut World, fault: Fault) {
     let (node, old) = database(world);
+    world.cluster.skiff("delete pods -l app=web").ok();
+    let (beside, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
+    assert_eq!(beside, node);
     let (name, engine, began) = (format!("n{node}"), world.engine(node), Instant::now());
     match fault {
         Fault::Cable => world.hosts().plug(node, "down"),
@@ -105,18 +135,8 @@ fn survive(world: &mut World, fault: Fault) {
             world.dockerd(node).start_again();
         }
     }
-    let (other, new) = wait::until("another container serves", PODS_MAX, || {
-        let pods = world.cluster.pods("default", "app=db");
-        let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True");
-        ready
-            .map(place)
-            .find(|(_, new)| *new != old)
-            .ok_or_else(|| pods.iter().map(summary).collect())
-    });
-    println!(
-        "{fault:?}: ready again after {} ms",
-        began.elapsed().as_millis()
-    );
+    successor(world, "web", &web, (fault, began));
+    let (other, new) = successor(world, "db", &old, (fault, began));
     assert_eq!(
         engine.inspect(&old, "{{.State.Running}}"),
         "false",
