@@ -1,6 +1,8 @@
 //! `POST /pods/UID/session`: exec, attach, or a connection to a port. The first record of the request names the
 //! target; input follows it, and the answer carries the output.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_body_util::{BodyExt, StreamBody};
@@ -9,6 +11,7 @@ use skiff_api::{Reason, Status};
 use skiff_streams::{End, Input, Output, Target, read_some, record};
 use tokio::io::{AsyncRead, AsyncWriteExt as _};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -23,6 +26,9 @@ const QUEUE: usize = 4;
 /// More records that may wait once a command has ended: the output that the Engine still holds, under 2 MB.
 const TAIL: usize = 512;
 
+/// An attached client that reads nothing for so long is cut off: it holds up the container, and its end.
+const ATTACH_STALL: Duration = Duration::from_secs(20);
+
 impl Tunnel {
     /// Opens a session. It lasts until the server ends or resets its request.
     ///
@@ -31,6 +37,7 @@ impl Tunnel {
     pub(super) async fn session(&self, uid: &str, body: Incoming) -> Result<Answer, Status> {
         let mut from = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
         let target = record::read_target(&mut from).await;
+        let mut patience = Duration::MAX;
         let process =
             match target.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))? {
                 Target::Port(port) => self.port(uid, port).await?,
@@ -40,6 +47,9 @@ impl Tunnel {
                     stdio,
                 } => {
                     let id = self.running(uid, &container)?;
+                    if command.is_none() {
+                        patience = ATTACH_STALL;
+                    }
                     self.runtime
                         .open(&id, command.as_deref(), stdio)
                         .await
@@ -47,7 +57,7 @@ impl Tunnel {
                 }
             };
         let (to, records) = mpsc::channel(QUEUE + TAIL);
-        let task = AbortOnDropHandle::new(tokio::spawn(carry(process, from, to)));
+        let task = AbortOnDropHandle::new(tokio::spawn(carry(process, from, to, patience)));
         let frames = stream::unfold((records, task), |(mut records, task)| async {
             Some((Ok(Frame::data(records.recv().await?)), (records, task)))
         });
@@ -96,8 +106,13 @@ impl Tunnel {
     }
 }
 
-/// Carries both directions, each at its own pace, until the server's request ends.
-async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sender<Bytes>) {
+/// Carries both directions, each at its own pace, until the server's request ends, or takes no output for `patience`.
+async fn carry(
+    process: Process,
+    mut from: impl AsyncRead + Unpin,
+    to: mpsc::Sender<Bytes>,
+    patience: Duration,
+) {
     let Process {
         mut input,
         mut output,
@@ -125,8 +140,10 @@ async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sen
     let down = async {
         while let Some(message) = output.next().await {
             let is_last = matches!(message, Output::End(_));
-            if to.send(record::encode(message.encode())).await.is_err() || is_last {
-                break;
+            match timeout(patience, to.send(record::encode(message.encode()))).await {
+                Err(_) => return,
+                Ok(sent) if sent.is_err() || is_last => break,
+                Ok(_) => {}
             }
         }
         to.closed().await;
@@ -140,4 +157,25 @@ async fn carry(process: Process, mut from: impl AsyncRead + Unpin, to: mpsc::Sen
 
 fn unavailable(error: &RuntimeError) -> Status {
     Status::failure(Reason::ServiceUnavailable, Chain(error).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_reader_that_stalls_is_cut_off_unless_it_has_its_own_process() {
+        for (patience, ends) in [(ATTACH_STALL, true), (Duration::MAX, false)] {
+            let process = Process {
+                input: None,
+                output: stream::repeat_with(|| Output::Stdout("x".into())).boxed(),
+                terminal: None,
+                exit: Box::pin(std::future::pending()),
+            };
+            let ((from, _open), (to, _unread)) =
+                (tokio::io::duplex(1), mpsc::channel(QUEUE + TAIL));
+            let carried = timeout(ATTACH_STALL * 2, carry(process, from, to, patience)).await;
+            assert_eq!(carried.is_ok(), ends);
+        }
+    }
 }
