@@ -42,6 +42,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const TELL_MAX: Duration = Duration::from_secs(1);
 /// A heartbeat line longer than this is no heartbeat.
 const LINE_MAX: usize = 4096;
+/// A heartbeat that has not come for so long is late.
+const HEARTBEAT_LATE: Duration = Duration::from_secs(2);
 /// A node heard within this time is alive: nobody else may speak for it.
 const ALIVE: Duration = Duration::from_secs(4);
 
@@ -262,6 +264,18 @@ impl Nodes {
             self.0.applied.send_replace(());
         }
         Ok(())
+    }
+
+    /// Counts a node's write as a sign of life. After a cut its writes may come before its heartbeats do, and
+    /// the leader would undo them.
+    pub(crate) fn has_written(&self, node: &str) {
+        if let Some(agent) = self
+            .lock()
+            .get_mut(node)
+            .filter(|agent| agent.heard.elapsed() >= HEARTBEAT_LATE)
+        {
+            agent.heard = Instant::now();
+        }
     }
 
     fn detach(&self, node: &str, connection: u64) {

@@ -62,6 +62,10 @@ impl Statuses {
             .sent
             .as_ref()
             .is_some_and(|(sent, at)| *sent == status && at.elapsed() < ECHO);
+        if known {
+            // Its echo is here. If the servers write something else now, it is sent again at once.
+            entry.sent = None;
+        }
         if known || told {
             entry.waiting = None;
         } else {

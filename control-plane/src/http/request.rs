@@ -218,7 +218,11 @@ impl Call {
             origin: self.origin,
             ..Who::known(&self.who)
         };
-        Ok(authorize(&who, &what, state)?)
+        authorize(&who, &what, state)?;
+        if let Some(node) = self.who.node() {
+            self.api.nodes.has_written(node);
+        }
+        Ok(())
     }
 
     /// Adds warnings to the answer, each once.

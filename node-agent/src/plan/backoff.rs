@@ -45,6 +45,10 @@ pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, 
     else {
         return None;
     };
+    // A container that ended with its sandbox, as at a restart of the machine, has not crashed.
+    sight
+        .sandbox()
+        .filter(|sandbox| sandbox.id == latest.sandbox)?;
     let [_, before] = sight.started(name);
     let waited = before.and_then(|before| match before.state {
         ContainerState::Exited { finished_at, .. } => Some(started_at.since(finished_at)),

@@ -325,6 +325,13 @@ fn lost_sandboxes_are_replaced() {
             "+sb1 +a1 ~sb0",
         ),
         (
+            "a restart of the machine is no crash loop",
+            "Always",
+            "a",
+            "sb0! a3=255",
+            "+sb1 +a4 ~sb0",
+        ),
+        (
             "what still runs is stopped first",
             "Always",
             "a",

@@ -47,6 +47,9 @@ impl Statuses {
             .sent
             .as_ref()
             .is_some_and(|(sent, at)| *sent == status && now.since(*at) < ECHO);
+        if known {
+            entry.sent = None;
+        }
         entry.waiting = if known || told { None } else { Some(status) };
     }
 
