@@ -24,7 +24,7 @@ fn rule() -> impl Strategy<Value = Value> {
         verbs(),
         some(&["", "apps", "*"]),
         some(&["pods", "pods/log", "*/log", "pods/*", "boats", "*"]),
-        subsequence(&["x", "*"][..], 0..=1),
+        subsequence(&["x", "y", "*"][..], 0..=2),
     );
     let objects = objects.prop_map(|(verbs, groups, resources, names)| json!({"verbs": verbs, "apiGroups": groups, "resources": resources, "resourceNames": names}));
     let paths = (verbs(), some(&["/healthz", "/healthz/*", "*"]))
@@ -36,7 +36,7 @@ fn rule() -> impl Strategy<Value = Value> {
 fn object() -> impl Strategy<Value = Object> {
     let subject = (
         select(&["User", "Group", "ServiceAccount"][..]),
-        select(&["ann", "team", "*"][..]),
+        select(&["ann", "ann", "Ann", "team", "Team", "*", USERS[1]][..]),
         select(&["", "a", "b"][..]),
     );
     let subject = subject.prop_map(
@@ -77,7 +77,15 @@ fn requests() -> Vec<(&'static str, Action<'static>)> {
     let mut all = Vec::new();
     for verb in ["get", "list", "delete"] {
         all.extend(
-            ["/healthz", "/healthz/x", "/healthzx"].map(|path| ("", Action::on_path(verb, path))),
+            [
+                "/healthz",
+                "/healthz/",
+                "/healthz/x",
+                "/healthz/x/y",
+                "/healthzx",
+                "/version",
+            ]
+            .map(|path| ("", Action::on_path(verb, path))),
         );
         for (group, resource, subresource) in [
             ("", "pods", ""),
@@ -118,12 +126,10 @@ fn oracle(
             match text(subject, "/kind") {
                 "User" => name == who.user,
                 "Group" => who.groups.contains(&name.to_owned()),
-                _ => who.user.split(':').eq([
-                    "system",
-                    "serviceaccount",
-                    if of.is_empty() { home } else { of },
-                    name,
-                ]),
+                _ => {
+                    let of = if of.is_empty() { home } else { of };
+                    who.user == format!("system:serviceaccount:{of}:{name}")
+                }
             }
         };
         let mut roles = objects.iter().filter(|(kind, role)| {
@@ -167,16 +173,39 @@ fn spells(rule: &Value, action: &Action<'_>) -> bool {
 
 proptest! {
     #[test]
-    fn decisions_are_the_oracles(changes in vec((object(), 0..5), 0..30), user in select(&USERS[..])) {
+    fn decisions_are_the_oracles(changes in vec((object(), 0..5), 0..30), user in select(&USERS[..]), groups in subsequence(&["ann", "team"][..], 0..=2)) {
         let mut state = State::default();
         for (object, chance) in changes {
             if chance == 0 { state.remove(object.key()) } else { state.insert(object) };
         }
         let objects: Vec<_> = state.objects().map(|one| (one.kind(), one.to_value())).collect();
-        let who = Subject { user, groups: &["team".to_owned()] };
+        let groups: Vec<String> = groups.into_iter().map(String::from).collect();
+        let who = Subject { user, groups: &groups };
         for (namespace, action) in requests() {
             let found = state.policy().allows(who, namespace, &action).is_some();
             prop_assert_eq!(found, oracle(&objects, who, namespace, &action), "{:?} in {:?}", action, namespace);
+        }
+    }
+
+    #[test]
+    fn a_write_gives_others_only_what_its_writer_has(objects in vec(object(), 0..20), new in object()) {
+        let state = State::restore(Default::default(), objects);
+        let all: Vec<_> = state.objects().map(|one| (one.kind(), one.to_value())).collect();
+        let (value, home) = (new.to_value(), &*new.key().namespace);
+        let is_role = matches!(new.kind(), Kind::Role | Kind::ClusterRole);
+        let (verb, of, name) = match is_role {
+            true => ("escalate", new.kind().info().name, &*new.key().name),
+            false => ("bind", text(&value, "/roleRef/kind"), text(&value, "/roleRef/name")),
+        };
+        let kind = if of == "Role" { Kind::Role } else { Kind::ClusterRole };
+        let key = Key::new(kind, if of == "Role" { home } else { "" }, name);
+        let role = if is_role { Some(value.clone()) } else { state.get(&key).map(Object::to_value) };
+        let is_exempt = oracle(&all, ANN, home, &Action::new(verb, GROUP, kind.info().plural, Some(name)));
+        if let Some(role) = role.filter(|_| !is_exempt && escalation(state.policy(), ANN, None, &new).is_ok()) {
+            for (_, action) in requests().into_iter().filter(|(_, action)| home.is_empty() || action.path.is_none()) {
+                let grants = items(&role, "/rules").iter().any(|rule| spells(rule, &action));
+                prop_assert!(!grants || oracle(&all, ANN, home, &action), "{:?} in {:?}", action, home);
+            }
         }
     }
 
@@ -260,4 +289,39 @@ fn a_role_of_billions_of_combinations_is_refused() {
             .message
             .contains("too many combinations")
     );
+}
+
+#[test]
+fn bind_and_escalate_each_allow_one_thing() {
+    let new = |kind, value| Object::new(kind, value, None).unwrap();
+    let role = |name: &str, rule: &Value| {
+        new(
+            Kind::ClusterRole,
+            json!({"metadata": {"name": name}, "rules": [rule]}),
+        )
+    };
+    let binding = |name: &str| {
+        let binding = json!({"metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},
+            "subjects": [{"kind": "User", "name": "ann"}]});
+        new(Kind::ClusterRoleBinding, binding)
+    };
+    let pods = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]});
+    let may = |verb: &str, on: &str, names: &[&str]| json!({"verbs": [verb], "apiGroups": [GROUP], "resources": [on], "resourceNames": names});
+    let rows = [
+        (pods.clone(), [true, true]),
+        (may("bind", "clusterroles", &["one"]), [true, false]),
+        (may("bind", "clusterroles", &["two"]), [false, false]),
+        (may("bind", "roles", &[]), [false, false]),
+        (may("escalate", "clusterroles", &[]), [false, true]),
+        (may("escalate", "roles", &[]), [false, false]),
+    ];
+    for (held, expected) in rows {
+        let state = State::restore(
+            Default::default(),
+            [role("own", &held), binding("own"), role("one", &pods)],
+        );
+        let found = [binding("one"), role("new", &pods)]
+            .map(|one| escalation(state.policy(), ANN, None, &one).is_ok());
+        assert_eq!(found, expected, "{held}");
+    }
 }
