@@ -21,3 +21,20 @@ END
 
 # Opens a watch with the kubectl $1, runs $2, and waits for the end of the watch.
 watch_ends() { $1 get --raw '/api/v1/namespaces/shop/configmaps?watch=1' | { read -r && $2 && timeout 10 cat; }; }
+
+# Applies a workload of the kind $1 and the name $2. $3 are more fields of its spec, $4 of its pods', $5 is their script.
+workload() {
+  local version=apps/v1 own="selector: {matchLabels: {app: $2}}," restart=Always
+  [ "$1" != Job ] || version=batch/v1 own= restart=Never
+  kubectl apply -f - <<END
+apiVersion: $version
+kind: $1
+metadata: {name: $2}
+spec: {$own ${3:+$3,} template: {metadata: {labels: {app: $2}}, spec: {${4:+$4,}
+  restartPolicy: $restart, terminationGracePeriodSeconds: 1,
+  containers: [{name: main, image: "$IMAGE", command: [sh, -c, '${5:-trap exit TERM; sleep 999 & wait}']}]}}}
+END
+}
+
+# One line with the JSONPath $2 of each pod of the workload $1.
+pods() { kubectl get pods -l "app=$1" -o jsonpath="[{range .items[*]}$2;{end}]"; }

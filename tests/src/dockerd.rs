@@ -102,6 +102,8 @@ impl Dockerd {
     /// Kills it. Its containers run on until it starts again.
     pub fn crash(&mut self) {
         self.process.kill();
+        // Its containerd dies with it. Until that is reaped, the next start would take it for alive.
+        std::fs::remove_file(self.folder.path().join("exec/containerd/containerd.pid")).ok();
     }
 
     /// From its next start on, its containers outlive it.

@@ -210,7 +210,9 @@ impl Drop for World {
         }
         for engine in &self.engines {
             let engine = engine.engine();
-            engine.kill(&engine.containers(&[], false));
+            if engine.docker(&["version"]).result().is_ok() {
+                engine.kill(&engine.containers(&[], false));
+            }
         }
     }
 }

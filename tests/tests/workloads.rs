@@ -1,4 +1,4 @@
-//! StatefulSets, DaemonSets, Jobs, CronJobs, budgets and quotas on three hosts, with real kubectl: see
+//! StatefulSets, DaemonSets, Jobs, CronJobs, budgets, quotas, claims and priorities on three hosts, with real kubectl: see
 //! `tests/clients/workloads/`.
 
 use skiff_tests::clients::run_table;
@@ -8,7 +8,10 @@ use skiff_tests::world::World;
 #[test]
 fn a_whole_stack_runs_on_three_hosts() {
     let world = World::new(Hosts::new(3), 3, &[]);
-    let mut rows = run_table(&world.cluster, "kubectl-1.37", "workloads/table.txt");
+    let tables = ["workloads/table.txt", "workloads/fields.txt"];
+    let mut rows = tables
+        .map(|table| run_table(&world.cluster, "kubectl-1.37", table))
+        .concat();
     rows.retain(|row| !row.ends_with("| works"));
     assert!(rows.is_empty(), "{}", rows.join("\n"));
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use skiff_api::{Millis, Revision};
+use skiff_api::{Kind, Millis, Object, Revision};
 use skiff_control_plane::loops::{self, Keys, Pass};
 use skiff_engine::plan::{Controller, Heartbeats, controllers, node_health};
 use skiff_engine::schedule::Cluster;
@@ -15,6 +15,7 @@ use super::fencing::Fencing;
 use crate::context::Context;
 use crate::mutation::Mutation;
 use crate::time::Time;
+use crate::workload::stack::RIVAL;
 
 /// How old the state is that a careless scheduler looks at.
 const STALE_MICROS: u64 = 400_000;
@@ -257,7 +258,12 @@ impl Scheduling {
         self.scheduler.catch_up();
         let state = place.member.state();
         let careless = stale.is_some();
-        let wrong = stale.or_else(|| context.misreads(Mutation::PreemptEquals, &state));
+        let is_waiting = |pod: &Object| {
+            pod.key().name.starts_with(RIVAL) && pod.pod().is_some_and(|view| view.node.is_none())
+        };
+        let is_tempted =
+            context.makes(Mutation::PreemptEquals) && state.list(Kind::Pod, None).any(is_waiting);
+        let wrong = stale.or_else(|| is_tempted.then(|| Mutation::PreemptEquals.distort(&state)));
         if let Some(wrong) = &wrong {
             self.scheduler.cluster = Cluster::read(wrong);
         }
@@ -286,7 +292,7 @@ impl Scheduling {
 
 /// Makes a write succeed whatever is there.
 fn unguard(write: &mut Write, state: &State) {
-    let found = state.get(write.key()).map(skiff_api::Object::revision);
+    let found = state.get(write.key()).map(Object::revision);
     let guard = |revision: Revision| Expect::At(revision);
     if let Write::Put { expect, .. } = write {
         *expect = found.map_or(Expect::Absent, guard);
