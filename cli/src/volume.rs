@@ -109,8 +109,16 @@ impl<'a> Claim<'a> {
             return Err(CliError::Usage(
                 "--every needs --to node/NAME or s3://BUCKET/KEY".into(),
             ));
+        } else if to == "-" {
+            return Err(CliError::Usage(
+                "--to takes a file, not standard output".into(),
+            ));
         } else {
-            data::download(self.client, &from, to.as_ref()).await?;
+            // An interrupted download removes its file.
+            tokio::select! {
+                done = data::download(self.client, &from, to.as_ref()) => done?,
+                Ok(()) = crate::process::until_stopped() => return Err(CliError::Failed("interrupted".into())),
+            }
         }
         print::line(&format!("{} is backed up to {to}", self.key.name))?;
         print::note(
@@ -153,7 +161,7 @@ impl<'a> Claim<'a> {
         };
         let (copy, packed) = self.copy(from, node, Purpose::Restore).await?;
         let filled: Value = self.client.get(&volume_key(&copy)).await?;
-        self.step(Step::Switch(copy.clone())).await?;
+        self.switch(&copy).await?;
         let age = match if source.is_null() {
             &packed
         } else {
@@ -182,9 +190,20 @@ impl<'a> Claim<'a> {
         let node = node.strip_prefix("node/").unwrap_or(node);
         let from = format!("pv/{}", self.volume_name()?);
         let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Move).await?;
-        self.step(Step::Switch(copy.clone())).await?;
+        self.switch(&copy).await?;
         print::line(&format!("{} is on node {node}", self.key.name))?;
         self.step(Step::Discard(copy)).await.map(drop)
+    }
+
+    /// Gives the claim a copy's data. After a failure the copy is kept: the step may have been taken.
+    async fn switch(&self, copy: &str) -> Result<(), CliError> {
+        let switched = self.step(Step::Switch(copy.into())).await;
+        if switched.is_err() {
+            print::warning(&format!(
+                "the copy stays until you run `skiff delete pv {copy}`"
+            ));
+        }
+        switched.map(drop)
     }
 
     /// Fills a new copy. Returns its name, and the time that the archive tells.

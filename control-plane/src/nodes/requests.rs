@@ -73,7 +73,7 @@ impl Nodes {
             to.shutdown().await.or(io::Result::Ok(()))
         };
         tokio::select! {
-            Err(err) = sending => Err(unreachable(node, err)),
+            Err(err) = sending => Err(Status::failure(Reason::ServiceUnavailable, format!("the source failed: {err}"))),
             answer = answer => Ok(answer?.map(Body::from_stream)),
         }
     }

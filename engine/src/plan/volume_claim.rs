@@ -5,14 +5,14 @@ mod choose;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::{self, LAST_BACKUP_AT};
+use skiff_api::volume::{self, COPY_OF, LAST_BACKUP_AT};
 use skiff_api::{Key, Kind, Object};
 
 use super::condition::{self, Condition};
 use super::{Controller, Plan, all};
 use crate::event::{self, Note, Severity};
 use crate::plan::mentions;
-use crate::volume::copies::MOVING;
+use crate::volume::copies::{MOVING, follow_backups};
 use crate::volume::{
     CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
     is_ready, users,
@@ -54,6 +54,14 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         }
         Kind::Node if ready(was) != ready(now) => all(state, Kind::PersistentVolumeClaim),
         Kind::StorageClass => unbound().collect(),
+        Kind::PersistentVolume if mentions(change.object(), COPY_OF) => {
+            let copy = change.object().to_value();
+            let claim = annotation(&copy, COPY_OF).split_once('/');
+            claim
+                .map(|(namespace, name)| Key::new(Kind::PersistentVolumeClaim, namespace, name))
+                .into_iter()
+                .collect()
+        }
         Kind::PersistentVolume => {
             let sides = was.into_iter().chain(now);
             let claims = sides.map(|side| volume::claim_ref(&side.to_value()));
@@ -113,6 +121,7 @@ fn settle(
             return (None, Some(trouble));
         }
     };
+    follow_backups(state, &claim.value, &mut found);
     let (claim, volume) = (&mut claim.value, &mut found.value);
     // Admission has asked the class. A directory grows by its number alone.
     if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use skiff_api::json::{annotation, text};
+use skiff_api::json::{self, annotation, text};
 use skiff_api::volume::{self, COPY_OF, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED};
 use skiff_api::{Key, Kind, Millis, Object};
 
@@ -78,6 +78,42 @@ fn is_incomplete(copy: &Object, purpose: Purpose) -> bool {
 /// cluster that was restored from an earlier state it may hold the claim's data.
 pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
     now.since(copy.meta().created) > COPY_MAX && is_incomplete(copy, Purpose::Backup)
+}
+
+/// Lets a volume whose last backup was deleted name the newest one that is left.
+pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
+    let Some(last) = annotation(&volume.value, LAST_BACKUP).strip_prefix("pv/") else {
+        return;
+    };
+    let is_kept = |copy: &&Object| copy.meta().deletion.is_none();
+    if state
+        .get(&Key::cluster(Kind::PersistentVolume, last))
+        .filter(is_kept)
+        .is_some()
+    {
+        return;
+    }
+    let (of, born) = (
+        format!("{}/{}", json::namespace(claim), json::name(claim)),
+        text(claim, "/metadata/creationTimestamp"),
+    );
+    let copies = state
+        .list(Kind::PersistentVolume, None)
+        .filter(is_kept)
+        .map(Object::to_value);
+    let backups = copies
+        .filter(|copy| annotation(copy, COPY_OF) == of && annotation(copy, PURPOSE) == "Backup");
+    let newest = backups
+        .map(|copy| {
+            (
+                annotation(&copy, TAKEN).to_owned(),
+                format!("pv/{}", json::name(&copy)),
+            )
+        })
+        .max();
+    let (taken, place) = newest.filter(|(taken, _)| taken.as_str() >= born).unzip();
+    volume.annotate(LAST_BACKUP, place.as_deref());
+    volume.annotate(LAST_BACKUP_AT, taken.as_deref());
 }
 
 /// How to stop a pod without losing its claims.

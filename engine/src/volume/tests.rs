@@ -301,6 +301,18 @@ fn a_backup_stays_while_it_is_restored_and_an_incomplete_one_expires() {
     assert_eq!(removals(&mut world).len(), 1);
 }
 
+#[test]
+fn a_deleted_backup_is_not_offered() {
+    let (mut world, _) = in_use();
+    let copy = reserve(&mut world, Purpose::Backup).unwrap();
+    let (place, taken) = (format!("pv/{copy}"), world.now.rfc3339());
+    step(&mut world, &Step::Record { place, taken }).unwrap();
+    assert!(mentions(&bound(&world), volume::LAST_BACKUP));
+    delete(&mut world, &Key::cluster(Kind::PersistentVolume, &copy));
+    world.settle();
+    assert!(!mentions(&bound(&world), volume::LAST_BACKUP));
+}
+
 proptest! {
     /// Plans are made of old states and applied in any order, as after changes of the leader.
     #[test]

@@ -71,13 +71,22 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
     let mut archive = Archive::new(Rationed { from, left });
     archive.set_preserve_ownerships(true);
     archive.set_preserve_permissions(true);
-    let mut taken = None;
+    let (mut taken, mut is_empty) = (None, true);
     for entry in archive.entries()? {
-        let mut entry = entry?;
+        let is_first = std::mem::take(&mut is_empty);
+        let mut entry = entry.map_err(|error| match is_first {
+            true => io::Error::other(format!("it is no plain tar archive: {error}")),
+            false => error,
+        })?;
         let kind = entry.header().entry_type();
         let disk = rustix::fs::statvfs(dir)?;
         if entry.size().saturating_add(RESERVE) > disk.f_bavail.saturating_mul(disk.f_frsize) {
-            return Err(io::ErrorKind::StorageFull.into());
+            let why = format!(
+                "no storage space for a file of {} bytes: {} MiB of the disk must stay free",
+                entry.size(),
+                RESERVE >> 20
+            );
+            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
         if let Some(target) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
             inside(dir, &target)?;
@@ -93,7 +102,7 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
     // The library takes a cut between two entries for the end. A whole archive has a second block of zeros.
     let mut rest = Vec::new();
     archive.into_inner().read_to_end(&mut rest)?;
-    if rest.is_empty() || rest.iter().any(|byte| *byte != 0) {
+    if is_empty || rest.is_empty() || rest.iter().any(|byte| *byte != 0) {
         return Err(io::Error::other("the archive is cut off or damaged"));
     }
     Ok(taken)
