@@ -119,7 +119,16 @@ pub(crate) fn command<const N: usize>(program: &str, args: [&str; N]) -> Command
 /// Cargo itself, the same one that started us, working in the repository's root.
 pub(crate) fn cargo<const N: usize>(args: [&str; N]) -> Command {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    command(&cargo, args)
+    let mut cargo = command(&cargo, args);
+    // `cargo run` has set these for xtask. Build scripts watch them, and would run again for the next plain `cargo`.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| {
+            name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        }) {
+            cargo.env_remove(name);
+        }
+    }
+    cargo
 }
 
 /// The repository's root.
