@@ -33,6 +33,7 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     world.cluster.skiff("delete pods --all --wait=false").ok();
     let mut set = given::deployment("db", 1, WRITER);
     set["kind"] = "StatefulSet".into();
+    set["spec"]["template"]["metadata"]["annotations"] = json!({"skiff.io/fenced": "true"});
     let spec = &mut set["spec"]["template"]["spec"];
     spec["volumes"] =
         json!([{"name": "data", "hostPath": {"path": shared, "type": "DirectoryOrCreate"}}]);

@@ -21,7 +21,9 @@ spec:
   serviceName: db
   selector: {matchLabels: {app: db}}
   template:
-    metadata: {labels: {app: db}}
+    metadata:
+      labels: {app: db}
+      annotations: {skiff.io/fenced: "true"} # by itself on NFS; a hostPath counts as data of one node
     spec:
       containers:
         - name: redis

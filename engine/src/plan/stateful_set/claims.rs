@@ -92,7 +92,10 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
         let claim = state
             .get(&key)
             .or_else(|| made.iter().find(|claim| *claim.key() == key));
-        !key.name.is_empty() && claim.is_none_or(|claim| is_local(state, &claim.to_value()))
+        // Elsewhere a path of the host has other data, or none.
+        volume["hostPath"].is_object()
+            || (!key.name.is_empty()
+                && claim.is_none_or(|claim| is_local(state, &claim.to_value())))
     };
     state.list(Kind::Node, None).nth(1).is_some()
         && text(pod, "/spec/nodeName").is_empty()
@@ -102,16 +105,24 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
 
 /// Whether a claim's data is on one node, or may come to be.
 fn is_local(state: &State, claim: &Value) -> bool {
+    let is_on_node = |volume: &Value| {
+        volume["spec"]["nodeAffinity"].is_object() || volume["spec"]["hostPath"].is_object()
+    };
     if let Some(volume) = state.get(&Key::cluster(
         Kind::PersistentVolume,
         text(claim, "/spec/volumeName"),
     )) {
-        return volume.to_value()["spec"]["nodeAffinity"].is_object();
+        return is_on_node(&volume.to_value());
     }
-    volume::class_of(state, claim).is_none_or(|class| {
-        let is_ours = class["provisioner"] == volume::LOCAL
-            || class["provisioner"] == skiff_api::volume::DOCKER;
-        (is_ours || class["volumeBindingMode"] == "WaitForFirstConsumer")
-            && class["parameters"]["scope"] != "global"
-    })
+    let class = volume::class_of(state, claim).unwrap_or_default();
+    if class["provisioner"] == volume::LOCAL || class["provisioner"] == skiff_api::volume::DOCKER {
+        return class["parameters"]["scope"] != "global";
+    }
+    // Others make its volume. Those of its class that there are tell what to expect.
+    let name = |of: &Value| text(of, "/spec/storageClassName").to_owned();
+    let volumes = state
+        .list(Kind::PersistentVolume, None)
+        .map(Object::to_value);
+    let mut alike = volumes.filter(|one| name(one) == name(claim)).peekable();
+    alike.peek().is_none() || alike.any(|one| is_on_node(&one))
 }

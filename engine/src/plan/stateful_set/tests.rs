@@ -150,14 +150,22 @@ fn claims_stay_unless_the_policy_says_otherwise() {
 fn only_pods_that_can_move_are_fenced() {
     let opted_out =
         json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "false"}}}});
-    let mut classless = claims();
-    classless[0]["spec"]["storageClassName"] = "manual".into();
+    let of_class = |class: &str| {
+        let mut claims = claims();
+        claims[0]["spec"]["storageClassName"] = class.into();
+        json!({"volumeClaimTemplates": claims})
+    };
+    let on_host =
+        json!({"template": {"spec": {"volumes": [{"name": "v", "hostPath": {"path": "/d"}}]}}});
     let rows = [
         ("n1", json!({}), false),
         ("n2", json!({}), true),
         ("n2", opted_out, false),
         ("n2", json!({"volumeClaimTemplates": claims()}), false),
-        ("n2", json!({"volumeClaimTemplates": classless}), false),
+        ("n2", of_class("unknown"), false),
+        ("n2", of_class("nfs"), true),
+        ("n2", of_class("hostPath"), false),
+        ("n2", on_host, false),
     ];
     for (node, spec, is_fenced) in rows {
         let mut world = World::new(1);
@@ -165,6 +173,12 @@ fn only_pods_that_can_move_are_fenced() {
         world.put(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
             "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}},
             "volumeBindingMode": "WaitForFirstConsumer"}));
+        for source in ["nfs", "hostPath"] {
+            world.put(
+                json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": source},
+                "spec": {"storageClassName": source, source: {"path": "/d"}}}),
+            );
+        }
         world.admit(Kind::StatefulSet, spec.clone()).unwrap();
         assert_eq!(
             world.active()[0].pod().unwrap().fenced,
