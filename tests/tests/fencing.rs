@@ -11,8 +11,9 @@ use skiff_tests::hosts::Hosts;
 use skiff_tests::world::World;
 use skiff_tests::{given, wait};
 
-const WRITER: &str =
-    "read me </proc/sys/kernel/random/uuid; while echo $me >>/data/log; do sleep 0.1; done";
+/// It ends on SIGTERM: an Engine that has crashed waits ten seconds for any container that does not.
+const WRITER: &str = "trap exit TERM; read me </proc/sys/kernel/random/uuid; \
+    while echo $me >>/data/log; do sleep 0.1; done";
 /// Longer than a lease and the leader's margin.
 const UPGRADE: Duration = Duration::from_secs(9);
 
