@@ -119,9 +119,12 @@ fn successor(
 
 fn survive(world: &mut World, fault: Fault) {
     let (node, old) = database(world);
-    world.cluster.skiff("delete pods -l app=web").ok();
-    let (beside, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
-    assert_eq!(beside, node);
+    // A node that has just come back may still be tainted.
+    let web = wait::until("a new pod runs beside the database", PODS_MAX, || {
+        world.cluster.skiff("delete pods -l app=web").ok();
+        let (other, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
+        (other == node).then_some(web).ok_or(format!("on n{other}"))
+    });
     let (name, engine, began) = (format!("n{node}"), world.engine(node), Instant::now());
     match fault {
         Fault::Cable => world.hosts().plug(node, "down"),
