@@ -147,3 +147,27 @@ fn token_secret(
     draft.annotate(ACCOUNT_UID, Some(account.meta().uid.as_str()));
     draft.with("data", data).write()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_token_is_made_for_what_is_being_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let authorities = Pki::open(dir.path(), &Default::default())
+            .unwrap()
+            .authorities();
+        for deleted in ["", "Secret", "ServiceAccount"] {
+            let [secret, account] = [Kind::Secret, Kind::ServiceAccount].map(|kind| {
+                let since = (kind.info().name == deleted).then_some("2020-01-01T00:00:00Z");
+                let value = json!({"type": "kubernetes.io/service-account-token", "metadata": {"name": "a",
+                    "namespace": "d", "uid": "u", "annotations": {ACCOUNT_NAME: "a"}, "deletionTimestamp": since}});
+                Object::new(kind, value, None).unwrap()
+            });
+            let state = State::restore(Default::default(), [secret.clone(), account]);
+            let write = token_secret(&secret, &state, &authorities, now());
+            assert_eq!(write.is_some(), deleted.is_empty(), "{deleted}");
+        }
+    }
+}

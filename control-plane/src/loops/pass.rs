@@ -119,3 +119,31 @@ impl Pass {
         keys.map(|(_, key)| key).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use skiff_api::Millis;
+    use skiff_engine::Draft;
+
+    use super::*;
+
+    #[test]
+    fn a_plan_that_is_too_large_rests_and_the_others_go_on() {
+        let mut stamper = Stamper::new(Millis(0), 1);
+        let writes = [("large", WRITE_BYTES), ("small", 1)].map(|(name, bytes)| {
+            let draft = Draft::new(Kind::ConfigMap, "d", name, &mut stamper);
+            draft.with("data", "x".repeat(bytes).into()).create()
+        });
+        let [large, small] = writes.each_ref().map(|write| write.key().clone());
+        let mut pass = Pass {
+            planned: vec![large.clone(), small.clone()],
+            writes: writes.into(),
+            again: Vec::new(),
+        };
+        pass.charge(&State::default(), &mut stamper);
+        assert_eq!(
+            (pass.planned, pass.again),
+            (vec![small], vec![(large, REFUSED)])
+        );
+    }
+}

@@ -203,3 +203,18 @@ async fn it_is_known_how_far_a_node_follows_the_endpoints() {
     );
     serving.abort();
 }
+
+#[tokio::test]
+async fn a_write_ends_a_silence() {
+    let nodes = Nodes::default();
+    let (server, client) = tokio::io::duplex(1 << 16);
+    let _beats = agent(client, "a");
+    let silence = || nodes.lock().get("n1").map(|agent| agent.heard.elapsed());
+    tokio::select! {
+        _ = nodes.serve("n1", server, pending()) => panic!("the connection has ended"),
+        () = until(|| silence().is_some()) => {}
+    }
+    nodes.lock().get_mut("n1").unwrap().heard -= HEARTBEAT_LATE;
+    nodes.has_written("n1");
+    assert!(silence() < Some(HEARTBEAT_LATE));
+}
