@@ -1,4 +1,4 @@
-//! Finds out which commit is built, for `/version`. The same commit gives the same binary.
+//! Finds out which commit is built and of when it is, for `/version`. The same commit gives the same binary.
 
 use std::path::Path;
 use std::process::Command;
@@ -14,21 +14,17 @@ fn main() {
     // A development build holds changes that no commit has, and each commit would build it again.
     let is_release = env::var("PROFILE").as_deref() == Ok("release");
     let commit = match archived.trim() {
-        hash if is_hash(hash) => Some(hash.to_owned()),
+        line if !line.starts_with('$') => Some(line.to_owned()),
         _ if is_release => of_checkout(),
         _ => None,
     };
-    println!(
-        "cargo:rustc-env=SKIFF_COMMIT={}",
-        commit.unwrap_or_default()
-    );
+    let commit = commit.unwrap_or_default();
+    let (hash, time) = commit.split_once(' ').unwrap_or_default();
+    println!("cargo:rustc-env=SKIFF_COMMIT={hash}");
+    println!("cargo:rustc-env=SKIFF_COMMIT_TIME={time}");
 }
 
-fn is_hash(text: &str) -> bool {
-    text.len() >= 40 && text.bytes().all(|b| b.is_ascii_hexdigit())
-}
-
-/// The commit that is checked out; `None` without git, and in somebody else's repository.
+/// The commit that is checked out, and its time in seconds since 1970; `None` without git, and in somebody else's repository.
 fn of_checkout() -> Option<String> {
     if git(&["rev-parse", "--show-prefix"])? != "control-plane/" {
         return None;
@@ -40,7 +36,7 @@ fn of_checkout() -> Option<String> {
             println!("cargo:rerun-if-changed={path}");
         }
     }
-    git(&["rev-parse", "HEAD"]).filter(|hash| is_hash(hash))
+    git(&["log", "-1", "--no-show-signature", "--format=%H %ct"])
 }
 
 fn git(args: &[&str]) -> Option<String> {

@@ -187,6 +187,7 @@ fn the_version_names_its_commit() {
     if skiff_tests::skiff::root().join(".git").exists() {
         assert_eq!(text(&version["gitCommit"]).len(), 40, "{version}");
         assert_eq!(version["gitTreeState"], "clean");
+        assert!(text(&version["buildDate"]).starts_with("20"), "{version}");
     }
 }
 

@@ -53,13 +53,15 @@ pub(super) fn root(state: &State) -> Response {
 
 /// `/version`.
 pub(super) fn version() -> Response {
+    // The commit's time, so that the same commit gives the same binary.
+    let seconds: i64 = env!("SKIFF_COMMIT_TIME").parse().unwrap_or(0);
     let version = json!({
         "major": "1",
         "minor": "33",
         "gitVersion": concat!("v1.33.0+skiff.", env!("CARGO_PKG_VERSION")),
         "gitCommit": COMMIT,
         "gitTreeState": if COMMIT.is_empty() { "" } else { "clean" },
-        "buildDate": "1970-01-01T00:00:00Z",
+        "buildDate": skiff_api::Millis(seconds * 1000).rfc3339(),
         "goVersion": "none",
         "compiler": "rustc",
         "platform": format!("{}/{}", std::env::consts::OS, go_arch()),
