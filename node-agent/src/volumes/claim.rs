@@ -55,6 +55,11 @@ pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
 }
 
 impl Claimed {
+    /// Whether only the Engine knows where the data is.
+    pub(crate) const fn is_docker(&self) -> bool {
+        matches!(self.source, Source::Docker(..))
+    }
+
     /// Reads the PersistentVolume behind a pod's volume; none if its source is unknown here.
     pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
         let spec = at(persistent, "/spec");

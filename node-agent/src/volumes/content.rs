@@ -20,6 +20,16 @@ const MODE_DEFAULT: i32 = 0o644;
 /// The files of a volume by their path in it.
 pub type Content = BTreeMap<String, File>;
 
+/// What the files of one volume may hold together, in MiB. Items can name one large value again and again.
+const MEBIBYTES_MAX: usize = 32;
+
+/// The files of a volume so far.
+#[derive(Default)]
+struct Gathered {
+    files: Content,
+    bytes: usize,
+}
+
 /// A file of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
@@ -50,6 +60,9 @@ pub enum ContentError {
         /// The key looked for.
         key: String,
     },
+    /// The files hold too much.
+    #[error("its files hold more than {MEBIBYTES_MAX} MiB")]
+    TooLarge,
     /// The servers have given no token.
     #[error("there is no token of the pod's ServiceAccount")]
     NoToken,
@@ -133,7 +146,7 @@ pub(super) fn of(
     if !holds_files(volume) {
         return Ok(None);
     }
-    let mut content = Content::new();
+    let mut content = Gathered::default();
     for source in sources(volume) {
         add_object(&mut content, &source, refs)?;
     }
@@ -171,7 +184,7 @@ pub(super) fn of(
             }
         }
     }
-    Ok(Some(content))
+    Ok(Some(content.files))
 }
 
 /// The objects in a volume, in their order.
@@ -224,7 +237,11 @@ fn projections(projected: &ProjectedVolumeSource) -> Vec<Source<'_>> {
     .collect()
 }
 
-fn add_object(content: &mut Content, source: &Source<'_>, refs: &Refs) -> Result<(), ContentError> {
+fn add_object(
+    content: &mut Gathered,
+    source: &Source<'_>,
+    refs: &Refs,
+) -> Result<(), ContentError> {
     let Some(data) = refs.files(source.kind, source.name) else {
         if source.optional {
             return Ok(());
@@ -264,7 +281,7 @@ fn add_object(content: &mut Content, source: &Source<'_>, refs: &Refs) -> Result
 }
 
 fn add_fields<'a>(
-    content: &mut Content,
+    content: &mut Gathered,
     files: impl Iterator<Item = &'a DownwardAPIVolumeFile>,
     mode: i32,
     (pod, place): (&DesiredPod, &Place),
@@ -291,7 +308,7 @@ fn add_fields<'a>(
     Ok(())
 }
 
-fn add(content: &mut Content, path: &str, mode: i32, bytes: Vec<u8>) -> Result<(), ContentError> {
+fn add(content: &mut Gathered, path: &str, mode: i32, bytes: Vec<u8>) -> Result<(), ContentError> {
     let mut parts = Path::new(path).components();
     let plain = parts.all(|part| matches!(part, Component::Normal(_)));
     // Names that begin with two dots belong to the versions of the volume.
@@ -301,6 +318,10 @@ fn add(content: &mut Content, path: &str, mode: i32, bytes: Vec<u8>) -> Result<(
         });
     }
     let mode = u32::try_from(mode).unwrap_or(0o644) & 0o777;
-    content.insert(path.to_owned(), File { mode, bytes });
+    content.bytes += bytes.len();
+    if content.bytes > MEBIBYTES_MAX << 20 {
+        return Err(ContentError::TooLarge);
+    }
+    content.files.insert(path.to_owned(), File { mode, bytes });
     Ok(())
 }

@@ -142,6 +142,18 @@ fn changes_replace_all_files_at_once() {
 }
 
 #[test]
+fn one_value_under_many_names_does_not_fill_the_agent() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let items = (0..33).map(|path| json!({"key": "big", "path": path.to_string()}));
+    let source = json!({"name": "settings", "items": items.collect::<Value>()});
+    let pod = pod(json!([{"name": "v", "configMap": source}]));
+    let refs = refs(json!({"big": "x".repeat(1 << 20)}));
+    let refused = prepare(&Volumes::new(dir.path()), &pod, &refs).expect_err("too large");
+    let said = crate::chain::Chain(&refused).to_string();
+    assert_eq!(said, "volume \"v\": its files hold more than 32 MiB");
+}
+
+#[test]
 fn what_cannot_be_made_says_why() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("file");

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Stopped, Tools, on_disk};
 use crate::chain::Chain;
+use crate::events::Tone;
 use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
 use crate::volumes::{Claimed, claim_name};
@@ -19,6 +20,13 @@ use crate::volumes::{Claimed, claim_name};
 const BINDING_WAIT: Duration = Duration::from_secs(3);
 /// Between two looks in that time.
 const LOOK: Duration = Duration::from_millis(200);
+
+fn has_fs_group(pod: &DesiredPod) -> bool {
+    let spec = pod.spec();
+    spec.security_context
+        .as_ref()
+        .is_some_and(|context| context.fs_group.is_some())
+}
 
 impl Tools {
     pub(super) async fn attach_claims(&self, pod: &Arc<DesiredPod>) -> Result<(), Stopped> {
@@ -32,6 +40,14 @@ impl Tools {
                 Ok(Some(known)) => known,
                 Ok(None) | Err(_) => self.await_claim(pod, volume).await?,
             };
+            if claimed.is_docker() && has_fs_group(pod) {
+                let message = format!(
+                    "volume {:?}: fsGroup is not applied to a Docker volume",
+                    volume.name
+                );
+                self.events
+                    .pod(&pod.pod, Tone::Warning, "FSGroupNotApplied", message);
+            }
             let space = self.runtime.mount_space().await.map_err(Stopped::Runtime)?;
             let (volumes, of, one) = owned();
             on_disk(move || volumes.attach(&of, &one, &claimed, &space)).await?;
