@@ -48,7 +48,7 @@ pub use time::Millis;
 pub use typed::{WireType, typed};
 pub use view::{
     BACK_WITHIN, Deletion, HostPort, Meta, NODE_LOST, NodeView, Owner, Phase, PodView, Requests,
-    ServiceView, View,
+    STRANDED, ServiceView, View,
 };
 
 /// Kubernetes' typed API, as the wire types of the kinds that Skiff serves.

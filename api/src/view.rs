@@ -31,6 +31,10 @@ pub const BACK_WITHIN: &str = "skiff.io/back-within";
 /// node. Its agent removes it. Kubernetes' word.
 pub const NODE_LOST: &str = "NodeLost";
 
+/// The reason of `Ready=False` for a pod that has lost a container while its node's engine is away:
+/// nothing can restart it there.
+pub const STRANDED: &str = "ContainerRuntimeDown";
+
 /// The part of `metadata` that the loops need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
@@ -157,6 +161,8 @@ pub struct PodView {
     pub ready_since: Option<Millis>,
     /// `status.reason` is [`NODE_LOST`].
     pub lost: bool,
+    /// The reason of the `Ready` condition is [`STRANDED`].
+    pub stranded: bool,
     /// The annotation [`FENCED`] is true.
     pub fenced: bool,
     /// For how long it stays on a node whose agent says that it is not ready; `None` for ever.
@@ -357,6 +363,7 @@ impl PodView {
             ready: ready.is_some_and(is_true),
             ready_since: ready.and_then(|condition| time(&condition["lastTransitionTime"])),
             lost: text(field(pod, "status", "reason")) == NODE_LOST,
+            stranded: ready.is_some_and(|condition| condition["reason"] == STRANDED),
             fenced: field(pod, "metadata", "annotations")
                 .get(FENCED)
                 .is_some_and(|word| word == "true"),

@@ -2,6 +2,7 @@
 //! each pass starts from the runtime's list, and the next pass is the retry.
 
 mod flights;
+mod outage;
 mod repeats;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use skiff_api::Millis;
+use skiff_api::{Millis, k8s_openapi::api::core::v1::PodStatus};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use crate::chain::Chain;
 use crate::desired::Desired;
 use crate::events::Tone;
 use crate::plan::{Action, World, is_over, orphan_grace, plan};
+use crate::pod::DesiredPod;
 use crate::probe::Probes;
 use crate::report::{self, DEADLINE_EXCEEDED, Facts, OVERDUE};
 use crate::resize;
@@ -28,6 +30,8 @@ use crate::sight::{Sight, Sights, sort};
 use crate::statuses::Statuses;
 use crate::work::{Outcome, Tools, Work};
 use flights::Flights;
+use outage::Outage;
+pub(crate) use outage::listen;
 use repeats::Repeats;
 use words::Words;
 
@@ -92,6 +96,7 @@ struct Between {
     flights: Flights,
     repeats: Repeats,
     words: Words,
+    outage: Outage,
     /// Pods whose deletion was confirmed; the watch will say so too.
     confirmed: BTreeSet<Arc<str>>,
     /// Pods whose passed deadline has its Event.
@@ -134,9 +139,7 @@ impl Reconciler {
 
     /// One pass. Returns when time alone will make the next one necessary.
     async fn pass(&mut self, between: &mut Between) -> Result<Duration, RuntimeError> {
-        let listed = self.tools.runtime.list().await;
-        self.show_engine(&listed);
-        let mut sights = sort(listed?);
+        let mut sights = sort(self.list(between).await?);
         self.tools.network.borrow().condemn(&mut sights);
         self.tools.renewed.mark(&mut sights);
         let mut desired = self.desired.borrow_and_update().clone();
@@ -235,21 +238,35 @@ impl Reconciler {
     /// Says of pods that are not ready any more, by what the last list showed. The Engine is busy with
     /// the end just now, and for as long as it takes to list, services would go on sending there.
     fn report_ends(&self, between: &Between) {
-        if self.probes.take_ends() {
+        if self.probes.take_ends() && !between.outage.is_on() {
             let view = self.view.borrow().clone();
             self.report(between, &view.desired, &view.sights, (self.tools.clock)());
         }
     }
 
     fn report(&self, between: &Between, desired: &Desired, sights: &Sights, now: Millis) {
+        let pods = desired.pods.values().map(|pod| &**pod);
+        for (pod, status) in self.statuses_of(between, pods, sights, now) {
+            self.statuses.tell(pod, status);
+        }
+        self.statuses.retain(|uid| desired.pods.contains_key(uid));
+    }
+
+    fn statuses_of<'a>(
+        &self,
+        between: &Between,
+        pods: impl Iterator<Item = &'a DesiredPod>,
+        sights: &Sights,
+        now: Millis,
+    ) -> Vec<(&'a DesiredPod, PodStatus)> {
         let health = self.probes.health();
         let failures = self.tools.failures().clone();
-        for (uid, pod) in &desired.pods {
+        let statuses = pods.filter_map(|pod| {
             let missing = Sight::empty(pod.pod.clone());
-            let sight = sights.get(uid).unwrap_or(&missing);
+            let sight = sights.get(&pod.pod.uid).unwrap_or(&missing);
             // Nothing is left to be told of a pod that is being removed.
             if pod.deletion.is_some() && sight.is_empty() {
-                continue;
+                return None;
             }
             let status = report::status(&Facts {
                 pod,
@@ -261,9 +278,9 @@ impl Reconciler {
                 scheme: &self.scheme,
                 now,
             });
-            self.statuses.tell(pod, status);
-        }
-        self.statuses.retain(|uid| desired.pods.contains_key(uid));
+            Some((pod, status))
+        });
+        statuses.collect()
     }
 
     /// Records one Event for each pod that its deadline ends.
@@ -328,25 +345,6 @@ impl Reconciler {
                 between.flights.aside(uid, refresh);
             }
         }
-    }
-
-    fn show_engine<T>(&self, listed: &Result<T, RuntimeError>) {
-        let state = match listed {
-            Ok(_) => Ok(()),
-            Err(error) => Err(Chain(error).to_string()),
-        };
-        self.engine.send_if_modified(|known| {
-            let changed = known.as_ref().map(Result::is_ok) != Some(state.is_ok());
-            if changed {
-                match &state {
-                    Ok(()) if known.is_some() => tracing::info!("the engine answers again"),
-                    Ok(()) => {}
-                    Err(error) => tracing::error!(error, "the engine is away; pods are left alone"),
-                }
-                *known = Some(state);
-            }
-            changed
-        });
     }
 }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::stream::{BoxStream, Stream};
 use skiff_api::Millis;
 use skiff_streams::Stdio;
 use tokio::net::TcpStream;
@@ -208,6 +208,10 @@ pub trait Runtime: Send + Sync + 'static {
     /// says "look again". The stream ends when the engine goes away; opening it again, and listing
     /// once after that, is the caller's part.
     fn events(&self) -> Answers<Wake>;
+
+    /// The listed containers that end from now on, as far as that is known without the engine. This
+    /// stream goes on while the engine is away.
+    fn exits(&self) -> BoxStream<'static, ContainerId>;
 }
 
 /// Something about this node's containers changed.

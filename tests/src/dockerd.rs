@@ -99,11 +99,12 @@ impl Dockerd {
         self.process.terminate(UP_MAX);
     }
 
-    /// Kills it. Its containers run on until it starts again.
-    pub fn crash(&mut self) {
+    /// Kills it and starts it again, without waiting for it.
+    pub fn crash_and_launch(&mut self) {
         self.process.kill();
         // Its containerd dies with it. Until that is reaped, the next start would take it for alive.
         std::fs::remove_file(self.folder.path().join("exec/containerd/containerd.pid")).ok();
+        self.process = launch(&self.folder, self.namespace.as_deref());
     }
 
     /// From its next start on, its containers outlive it.
@@ -121,7 +122,8 @@ impl Dockerd {
         self.wait();
     }
 
-    fn wait(&self) {
+    /// Waits until it answers.
+    pub fn wait(&self) {
         let engine = self.engine();
         wait::until("the second Engine answers", UP_MAX, || {
             engine

@@ -93,17 +93,29 @@ impl World {
     /// If something of it does not start.
     #[must_use]
     pub fn new(hosts: Hosts, nodes: usize, flags: &[&str]) -> Self {
-        let engines = engines(&hosts, nodes);
-        let mut cluster = Cluster::server_on(hosts);
-        for (number, engine) in engines.iter().enumerate() {
-            cluster.add_agent_on(number, &format!("n{number}"), &engine.engine(), flags);
+        let mut world = Self::without_nodes(Cluster::server_on(hosts), nodes);
+        for number in 0..nodes {
+            world.start_agent(number, flags);
         }
-        cluster.wait_for_nodes(nodes);
-        let world = Self { engines, cluster };
+        world.cluster.wait_for_nodes(nodes);
         for number in 0..nodes {
             world.create_pod("default", number, echo(&format!("p{number}")));
         }
         world
+    }
+
+    /// Engines on the first hosts of a cluster, and no agent yet.
+    #[must_use]
+    pub fn without_nodes(cluster: Cluster, count: usize) -> Self {
+        let engines = engines(cluster.hosts(), count);
+        Self { engines, cluster }
+    }
+
+    /// Starts the agent of a node, for the first time or again.
+    pub fn start_agent(&mut self, node: usize, flags: &[&str]) {
+        let engine = self.engine(node);
+        self.cluster
+            .add_agent_on(node, &format!("n{node}"), &engine, flags);
     }
 
     /// Creates a pod on a node.

@@ -11,18 +11,19 @@ use skiff_tests::hosts::Hosts;
 use skiff_tests::world::World;
 use skiff_tests::{given, wait};
 
-/// It ends on SIGTERM: an Engine that has crashed waits ten seconds for any container that does not.
 const WRITER: &str = "trap exit TERM; read me </proc/sys/kernel/random/uuid; \
     while echo $me >>/data/log; do sleep 0.1; done";
 /// Longer than a lease and the leader's margin.
 const UPGRADE: Duration = Duration::from_secs(9);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Cable,
     Freeze,
     Power,
     Engine,
+    /// An Engine that has crashed stops all containers, and waits ten seconds for one that ignores SIGTERM.
+    SlowEngine,
 }
 
 #[test]
@@ -51,7 +52,13 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     an_upgrade_of_the_agent_stops_nothing(&mut world);
     let rounds = std::env::var("SKIFF_FENCING_ROUNDS").map_or(1, |rounds| rounds.parse().unwrap());
     for _ in 0..rounds {
-        for fault in [Fault::Freeze, Fault::Cable, Fault::Power, Fault::Engine] {
+        for fault in [
+            Fault::Freeze,
+            Fault::Cable,
+            Fault::Power,
+            Fault::Engine,
+            Fault::SlowEngine,
+        ] {
             survive(&mut world, fault);
         }
     }
@@ -60,7 +67,7 @@ fn a_fenced_pod_has_ended_before_its_successor_starts() {
     turns.dedup();
     let writers: std::collections::BTreeSet<_> = turns.iter().collect();
     assert_eq!(turns.len(), writers.len(), "two have written at once");
-    assert!(turns.len() > 4 * rounds);
+    assert!(turns.len() > 5 * rounds);
 }
 
 /// The node and the container of a pod.
@@ -77,18 +84,11 @@ fn database(world: &World) -> (usize, String) {
     place(&world.cluster.wait_for_pods("default", "app=db", 1)[0])
 }
 
-fn start_agent(world: &mut World, node: usize) {
-    let engine = world.engine(node);
-    world
-        .cluster
-        .add_agent_on(node, &format!("n{node}"), &engine, &[]);
-}
-
 fn an_upgrade_of_the_agent_stops_nothing(world: &mut World) {
     let (node, container) = database(world);
     world.cluster.agent(&format!("n{node}")).terminate(UPGRADE);
     wait::pause(UPGRADE);
-    start_agent(world, node);
+    world.start_agent(node, &[]);
     world.cluster.wait_for_nodes(3);
     assert_eq!(
         world.engine(node).inspect(&container, "{{.State.Running}}"),
@@ -125,7 +125,12 @@ fn survive(world: &mut World, fault: Fault) {
         let (other, web) = place(&world.cluster.wait_for_pods("default", "app=web", 1)[0]);
         (other == node).then_some(web).ok_or(format!("on n{other}"))
     });
-    let (name, engine, began) = (format!("n{node}"), world.engine(node), Instant::now());
+    let (name, engine) = (format!("n{node}"), world.engine(node));
+    if fault == Fault::SlowEngine {
+        let stubborn = ["run", "--detach", "--rm", given::BUSYBOX, "sleep", "999"];
+        engine.docker(&stubborn).ok();
+    }
+    let began = Instant::now();
     match fault {
         Fault::Cable => world.hosts().plug(node, "down"),
         Fault::Freeze => world.cluster.agent(&name).freeze(),
@@ -135,29 +140,34 @@ fn survive(world: &mut World, fault: Fault) {
             engine.kill(&engine.containers(&[], false));
         }
         // A service manager starts it again at once.
-        Fault::Engine => {
-            world.dockerd(node).crash();
-            world.dockerd(node).start_again();
-        }
+        Fault::Engine | Fault::SlowEngine => world.dockerd(node).crash_and_launch(),
     }
-    successor(world, "web", &web, (fault, began));
+    let (next, _) = successor(world, "web", &web, (fault, began));
     let (other, new) = successor(world, "db", &old, (fault, began));
-    assert_eq!(
-        engine.inspect(&old, "{{.State.Running}}"),
-        "false",
+    assert!(
+        fault == Fault::Engine || (next != node && other != node),
         "{fault:?}"
     );
-    let ended = engine.inspect(&old, "{{.State.FinishedAt}}");
-    let started = world.engine(other).inspect(&new, "{{.State.StartedAt}}");
-    assert!(ended < started, "{fault:?}: {ended}, {started}");
+    world.dockerd(node).wait();
+    // An Engine that was away when a container ended has no time for that: only the file tells.
+    if fault != Fault::SlowEngine {
+        assert_eq!(
+            engine.inspect(&old, "{{.State.Running}}"),
+            "false",
+            "{fault:?}"
+        );
+        let ended = engine.inspect(&old, "{{.State.FinishedAt}}");
+        let started = world.engine(other).inspect(&new, "{{.State.StartedAt}}");
+        assert!(ended < started, "{fault:?}: {ended}, {started}");
+    }
     match fault {
         Fault::Cable => world.hosts().plug(node, "up"),
         Fault::Freeze => world.cluster.agent(&name).signal(Signal::CONT),
         Fault::Power => {
             world.hosts().plug(node, "up");
-            start_agent(world, node);
+            world.start_agent(node, &[]);
         }
-        Fault::Engine => {}
+        Fault::Engine | Fault::SlowEngine => {}
     }
     world.cluster.wait_for_nodes(3);
 }

@@ -215,10 +215,8 @@ impl Town {
         wait::throughout("services go on", WATCHED, || self.all_is_well());
         let late = self.create_service("late");
         for node in 0..NODES {
-            let engine = self.world.engine(node);
             let flags = ["--resolv-conf", &self.resolv_conf()];
-            let cluster = &mut self.world.cluster;
-            cluster.add_agent_on(node, &format!("n{node}"), &engine, &flags);
+            self.world.start_agent(node, &flags);
         }
         self.service = late;
         wait::until("new agents follow what came meanwhile", SOON, || {

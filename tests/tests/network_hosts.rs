@@ -89,10 +89,7 @@ fn pods_of_hosts_on_one_link_meet_by_routes() {
     // The rules of the pod network outlive the agent, and a new one finds nothing to change.
     world.cluster.agent("n0").kill();
     wait_until_all_meet(&world, &pods);
-    let engine = world.engine(0);
-    world
-        .cluster
-        .add_agent_on(0, "n0", &engine, &["--network", "direct"]);
+    world.start_agent(0, &["--network", "direct"]);
     world.cluster.wait_for_nodes(2);
     wait_until_all_meet(&world, &pods);
 

@@ -100,10 +100,8 @@ impl Town {
     }
 
     fn start_agent(&mut self, node: usize) {
-        let engine = self.world.engine(node);
-        let cluster = &mut self.world.cluster;
-        cluster.add_agent_on(node, &format!("n{node}"), &engine, &[]);
-        cluster.wait_for_nodes(NODES);
+        self.world.start_agent(node, &[]);
+        self.world.cluster.wait_for_nodes(NODES);
     }
 
     /// Waits until as many pods as are wanted serve elsewhere. Nothing may be deleted for that.

@@ -75,7 +75,9 @@ impl Grantor {
             let news = sent
                 .get(&**name)
                 .filter(|sent| lease.answered != Some(**sent));
-            let should_leave = is_broken(node, stamper.at()) && has_ready_node(state);
+            let is_stranded = !node.ready && pod.pod().is_some_and(|view| view.stranded);
+            let should_leave =
+                (is_stranded || is_broken(node, stamper.at())) && has_ready_node(state);
             if let Some(sent) = news.filter(|_| !should_leave) {
                 (lease.answered, lease.renewed) = (Some(*sent), now);
                 let grant = fencing.grants.entry(Arc::clone(name)).or_default();

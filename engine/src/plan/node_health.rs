@@ -44,6 +44,9 @@ const LATE_AFTER: Duration = Duration::from_millis(1500);
 /// restart a container engine is no reason to start everything elsewhere.
 pub(super) const UNREADY_PATIENCE: Duration = Duration::from_secs(30);
 
+/// A pod that has lost a container on such a node serves nobody. It waits only for the quickest restart.
+const STRANDED_PATIENCE: Duration = Duration::from_secs(2);
+
 /// The reasons of `Ready=Unknown`.
 const SILENT: &str = "NodeStatusUnknown";
 const NEVER_HEARD: &str = "NodeStatusNeverUpdated";

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::{sync::Arc, time::Duration};
 
-use futures_util::StreamExt as _;
 use skiff_api::Revision;
 use skiff_client::Client;
 use skiff_network::Catalog;
@@ -12,7 +11,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{ENGINE_RETRY, farewell, images::Images, removed::Hold};
+use super::{farewell, images::Images, removed::Hold};
 use crate::config::AgentConfig;
 use crate::desired::{self, Desired};
 use crate::directory::{Directory, Known};
@@ -21,8 +20,8 @@ use crate::identity::{Home, Identity, wall_clock};
 use crate::images::Pulls;
 use crate::network::{Isolation, Network, NetworkState};
 use crate::node::{Facts, NodeKeeper};
-use crate::probe::{Endings, Probes};
-use crate::reconcile::{EngineState, Reconciler, View};
+use crate::probe::Probes;
+use crate::reconcile::{EngineState, Reconciler, View, listen};
 use crate::refusal::Refused;
 use crate::work::{LastRead, Names, Tokens, Tools};
 use crate::{allowance::Allowance, events, fence::Fence, memory::Renewed, resolver};
@@ -295,20 +294,5 @@ impl Agent {
             host_file: self.config.resolv_conf.clone(),
             hosts: crate::hosts::MACHINE.into(),
         }
-    }
-}
-
-/// Turns what the engine reports into wake-ups; an engine that comes back is one as well.
-async fn listen(runtime: Arc<dyn Runtime>, endings: Endings, wake: Arc<Notify>) {
-    loop {
-        let mut events = runtime.events();
-        while let Some(Ok(event)) = events.next().await {
-            if let Some(id) = event.ended {
-                endings.note(id);
-            }
-            wake.notify_one();
-        }
-        tokio::time::sleep(ENGINE_RETRY).await;
-        wake.notify_one();
     }
 }

@@ -31,6 +31,8 @@ pub(super) struct Board {
     wake: Arc<Notify>,
     /// An end was noted that nobody has taken up yet.
     ends: AtomicBool,
+    /// The engine's events broke off, and nobody has taken that up yet.
+    broken: AtomicBool,
 }
 
 impl Board {
@@ -69,6 +71,11 @@ impl Endings {
     /// This one has.
     pub fn note(&self, id: ContainerId) {
         self.0.end(id);
+    }
+
+    /// The engine tells of no more.
+    pub fn note_break(&self) {
+        self.0.broken.store(true, Ordering::Release);
     }
 }
 
@@ -118,6 +125,7 @@ impl Probes {
             health: Mutex::default(),
             wake,
             ends: AtomicBool::new(false),
+            broken: AtomicBool::new(false),
         });
         Self {
             runtime,
@@ -142,6 +150,11 @@ impl Probes {
     /// Whether containers have ended since this was asked last.
     pub fn take_ends(&self) -> bool {
         self.board.ends.swap(false, Ordering::Acquire)
+    }
+
+    /// Whether the engine's events have broken off since this was asked last.
+    pub fn take_break(&self) -> bool {
+        self.board.broken.swap(false, Ordering::Acquire)
     }
 
     /// The verdicts so far.

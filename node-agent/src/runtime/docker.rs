@@ -422,7 +422,11 @@ impl Runtime for DockerRuntime {
     }
 
     fn events(&self) -> Answers<Wake> {
-        events::events(&self.docker, &self.owner, self.details.ends())
+        events::events(&self.docker, &self.owner)
+    }
+
+    fn exits(&self) -> futures_util::stream::BoxStream<'static, ContainerId> {
+        Box::pin(self.details.ends())
     }
 }
 

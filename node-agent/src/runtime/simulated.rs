@@ -371,6 +371,10 @@ impl Runtime for SimRuntime {
             Err(err) => Box::pin(stream::iter([Err(err)])),
         }
     }
+
+    fn exits(&self) -> stream::BoxStream<'static, ContainerId> {
+        Box::pin(stream::empty())
+    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::*;
 use crate::plan::world::with;
 
 /// Plays a story of one letter a second: `b` a heartbeat, `a` a farewell for five seconds, `r` its retraction,
-/// `l` a new leader. Returns `g` for each grant and `X` for the pod's removal.
+/// `l` a new leader, `s` the pod is stranded. Returns `g` for each grant and `X` for the pod's removal.
 fn play(story: &str) -> String {
     let fenced = json!({"template": {"metadata": {"annotations": {"skiff.io/fenced": "true"}}}});
     let (mut world, _) = with(Kind::StatefulSet, fenced);
@@ -27,6 +27,18 @@ fn play(story: &str) -> String {
                         json!({"metadata": {"annotations": word}}),
                     );
                 }
+                's' => {
+                    let pod = world
+                        .state
+                        .list(Kind::Pod, None)
+                        .next()
+                        .unwrap()
+                        .key()
+                        .clone();
+                    let ready =
+                        json!({"type": "Ready", "status": "False", "reason": skiff_api::STRANDED});
+                    world.patch(&pod, json!({"status": {"conditions": [ready]}}));
+                }
                 _ => {}
             }
             let mut stamper = world.stamper();
@@ -45,6 +57,7 @@ fn a_pod_is_removed_only_after_every_lease_that_it_may_have() {
     let rows = [
         ("bb.......b", "gg......X."),
         ("b.....b...", "g.....g..."),
+        ("bsbbbbbbb", "g......X."),
         ("b..l.......", "g.........X"),
         ("ba...........", "g...........X"),
         ("ba.......r.......", "g........g......X"),

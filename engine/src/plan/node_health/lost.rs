@@ -2,12 +2,13 @@
 //! others elsewhere. Nothing is stopped here, and what the pods' agent says next undoes the marks.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use skiff_api::{Key, Millis, NODE_LOST, Object};
 
 use super::brake::{Company, Fallen};
 use super::eviction::is_running;
-use super::{Health, Tended, UNREADY_PATIENCE};
+use super::{Health, STRANDED_PATIENCE, Tended, UNREADY_PATIENCE};
 use crate::command::Write;
 use crate::draft::whole;
 use crate::plan::Plan;
@@ -32,20 +33,21 @@ pub(super) fn plan(
     }
     let mut left = LOST_MAX;
     for tended in nodes {
-        let unseen_from = match (tended.health, tended.since) {
-            (Health::Silent, _) => fallen.now,
-            (Health::Unready, Some(since)) => since.after(UNREADY_PATIENCE),
-            (Health::Unready | Health::Ready | Health::Away(_) | Health::Back, _) => continue,
+        let unready_since = match tended.health {
+            Health::Silent => None,
+            Health::Unready if tended.since.is_some() => tended.since,
+            Health::Unready | Health::Ready | Health::Away(_) | Health::Back => continue,
         };
-        if unseen_from > fallen.now {
-            plan.look_again(unseen_from);
-            continue;
-        }
         let name = &tended.node.key().name;
         let company = fallen.company(name);
         let replaced = !company.is_some_and(|company: Company| company.is_suspicious());
         let pods = state.pods_on(name).filter(|pod| is_running(pod));
         for pod in pods.filter(|pod| !evicted.contains(pod.key())) {
+            let due = unready_since.map(|since| since.after(patience(pod)));
+            if let Some(due) = due.filter(|due| *due > fallen.now) {
+                plan.look_again(due);
+                continue;
+            }
             // A fenced pod is replaced when its lease is over.
             let is_new = replaced && pod.pod().is_some_and(|view| !view.lost && !view.fenced);
             let gives_up = is_new && left > 0;
@@ -56,6 +58,15 @@ pub(super) fn plan(
             }
             plan.writes.extend(mark(pod, name, gives_up, fallen.now));
         }
+    }
+}
+
+/// For how long a pod is left alone on a node that says that it is not ready.
+fn patience(pod: &Object) -> Duration {
+    if pod.pod().is_some_and(|view| view.stranded) {
+        STRANDED_PATIENCE
+    } else {
+        UNREADY_PATIENCE
     }
 }
 

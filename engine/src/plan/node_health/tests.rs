@@ -353,6 +353,25 @@ fn a_node_that_says_it_is_unready_keeps_its_pods_for_a_while() {
 }
 
 #[test]
+fn a_stranded_pod_is_replaced_soon_but_only_if_its_node_takes_no_others() {
+    let mut world = world(3);
+    world.change(&Key::cluster(Kind::Node, "n3"), |n3| {
+        n3["status"]["conditions"][0] = json!({"type": "Ready", "status": "False"});
+    });
+    for pod in ["p2", "p3"] {
+        world.change(&Key::new(Kind::Pod, "d", pod), |pod| {
+            pod["status"]["conditions"] =
+                json!([{"type": "Ready", "status": "False", "reason": skiff_api::STRANDED}]);
+        });
+    }
+    pass(&mut world, &[]);
+    assert_eq!(lost(&world), [""; 0]);
+    world.now = world.now.after(STRANDED_PATIENCE);
+    pass(&mut world, &[]);
+    assert_eq!((lost(&world), leaving(&world)), (vec!["p3".into()], vec![]));
+}
+
+#[test]
 fn a_toleration_ends_when_it_says() {
     let tolerations = [
         ("none", json!([]), Some(0)),

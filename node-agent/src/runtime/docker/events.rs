@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bollard::Docker;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptionsBuilder;
-use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 
 use super::error::{Subject, classify};
 use super::names::{Owner, UID};
@@ -16,13 +16,8 @@ const EVENTS: [&str; 5] = ["create", "start", "oom", ENDED, "destroy"];
 /// The one that says that a container's process is gone.
 const ENDED: &str = "die";
 
-/// Wake-ups for this node's containers, from now on: what the Engine tells of, for as long as it is
-/// there, and `ends` that are known otherwise.
-pub(super) fn events(
-    docker: &Docker,
-    owner: &Owner,
-    ends: impl Stream<Item = Wake> + Send + 'static,
-) -> Answers<Wake> {
+/// Wake-ups for this node's containers, from now on and for as long as the Engine is there.
+pub(super) fn events(docker: &Docker, owner: &Owner) -> Answers<Wake> {
     let mut filters: HashMap<&str, Vec<String>> = owner.filter();
     filters.insert("type", vec!["container".to_owned()]);
     filters.insert("event", EVENTS.map(str::to_owned).to_vec());
@@ -31,10 +26,7 @@ pub(super) fn events(
         .events(Some(query))
         .map_err(|err| classify(Step::Events, Subject::Engine, err))
         .try_filter_map(|event| std::future::ready(Ok(wake(event))));
-    let last = stream::iter([None]);
-    let wakes = until_error(wakes).map(Some).chain(last);
-    let both = stream::select(wakes, ends.map(|end| Some(Ok(end))));
-    Box::pin(both.scan((), |(), item| std::future::ready(item)))
+    until_error(wakes)
 }
 
 fn wake(event: EventMessage) -> Option<Wake> {

@@ -29,7 +29,7 @@ use super::names::{self, Identity, Owner};
 use crate::devices::Device;
 use crate::runtime::{
     Container, ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox,
-    Resources, RuntimeError, SandboxId, Step, Wake,
+    Resources, RuntimeError, SandboxId, Step,
 };
 use read::{ip, network_mode, phase, state};
 use starting::Starting;
@@ -169,8 +169,8 @@ impl Details {
     }
 
     /// The ends of the containers that were listed as running.
-    pub(super) fn ends(&self) -> impl Stream<Item = Wake> + use<> {
-        self.exits.wakes()
+    pub(super) fn ends(&self) -> impl Stream<Item = ContainerId> + use<> {
+        self.exits.ends()
     }
 
     async fn complete(
@@ -246,13 +246,9 @@ impl Details {
             let pid = found.pid.and_then(|pid| i32::try_from(pid).ok());
             let state = state(found, listed.created_at);
             let running = matches!(state, ContainerState::Running { .. });
-            let watched = pid.filter(|_| running).and_then(|pid| {
-                let wake = Wake {
-                    pod_uid: Arc::clone(&listed.container.pod.uid),
-                    ended: Some(ContainerId(Arc::clone(&listed.id))),
-                };
-                self.exits.watch(&listed.id, pid, wake)
-            });
+            let watched = pid
+                .filter(|_| running)
+                .and_then(|pid| self.exits.watch(ContainerId(Arc::clone(&listed.id)), pid));
             Detail {
                 phase,
                 state,

@@ -1,0 +1,134 @@
+//! Whether the engine is there, and what is said of pods while it is not.
+//!
+//! An engine that starts takes connections long before it answers them, and so does a socket that systemd
+//! holds for it. So it also counts as away when its events have broken off and a list is not answered.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use skiff_api::STRANDED;
+use skiff_api::k8s_openapi::api::core::v1::PodStatus;
+use tokio::sync::Notify;
+
+use super::{Between, ENGINE_RETRY, Reconciler};
+use crate::chain::Chain;
+use crate::pod::{DesiredPod, RestartPolicy};
+use crate::probe::Endings;
+use crate::runtime::{Observed, Runtime, RuntimeError};
+
+/// While a list is not answered, ends of containers are looked for this often.
+const ANSWER_WITHIN: Duration = Duration::from_millis(500);
+
+/// What has happened since the engine's last answer.
+#[derive(Default)]
+pub(super) struct Outage {
+    /// Its events broke off, or a list failed.
+    is_on: bool,
+    /// The pods whose loss of a container was reported. A second report would undo the servers' marks.
+    reported: BTreeSet<Arc<str>>,
+}
+
+impl Outage {
+    pub(super) const fn is_on(&self) -> bool {
+        self.is_on
+    }
+}
+
+/// Turns what the engine and the kernel tell into wake-ups. An engine that goes or comes is one as well.
+pub(crate) async fn listen(runtime: Arc<dyn Runtime>, endings: Endings, wake: Arc<Notify>) {
+    let exits = runtime.exits().for_each(|id| {
+        endings.note(id);
+        wake.notify_one();
+        std::future::ready(())
+    });
+    let events = async {
+        loop {
+            let mut events = runtime.events();
+            while let Some(Ok(event)) = events.next().await {
+                if let Some(id) = event.ended {
+                    endings.note(id);
+                }
+                wake.notify_one();
+            }
+            endings.note_break();
+            wake.notify_one();
+            tokio::time::sleep(ENGINE_RETRY).await;
+            wake.notify_one();
+        }
+    };
+    tokio::join!(exits, events);
+}
+
+impl Reconciler {
+    /// Asks the engine what exists, and shows how it is.
+    pub(super) async fn list(&self, between: &mut Between) -> Result<Observed, RuntimeError> {
+        let mut list = self.tools.runtime.list();
+        loop {
+            between.outage.is_on |= self.probes.take_break();
+            match tokio::time::timeout(ANSWER_WITHIN, &mut list).await {
+                Ok(Ok(observed)) => {
+                    between.outage = Outage::default();
+                    self.show_engine(Ok(()));
+                    return Ok(observed);
+                }
+                Ok(Err(error)) => {
+                    self.report_outage(between, Chain(&error).to_string());
+                    return Err(error);
+                }
+                Err(_) if between.outage.is_on => {
+                    let why = "it has closed its connection and does not answer";
+                    self.report_outage(between, why.into());
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Says that the engine is away, and which pods have lost a container since the last list.
+    fn report_outage(&self, between: &mut Between, why: String) {
+        between.outage.is_on = true;
+        self.show_engine(Err(why));
+        let (view, ended) = (self.view.borrow().clone(), self.probes.health().ended);
+        let hit = view.sights.iter().filter(|(uid, sight)| {
+            sight.all().any(|one| ended.contains_key(&one.id))
+                && between.outage.reported.insert(Arc::clone(uid))
+        });
+        let hit: Vec<&DesiredPod> = hit
+            .filter_map(|(uid, _)| Some(&**view.desired.pods.get(uid)?))
+            .collect();
+        let now = (self.tools.clock)();
+        for (pod, mut status) in self.statuses_of(between, hit.into_iter(), &view.sights, now) {
+            // Other pods may have done their work: only the engine can tell.
+            if pod.restart == RestartPolicy::Always {
+                strand(&mut status);
+            }
+            self.statuses.tell(pod, status);
+        }
+    }
+
+    fn show_engine(&self, state: Result<(), String>) {
+        self.engine.send_if_modified(|known| {
+            let changed = known.as_ref().map(Result::is_ok) != Some(state.is_ok());
+            if changed {
+                match &state {
+                    Ok(()) if known.is_some() => tracing::info!("the engine answers again"),
+                    Ok(()) => {}
+                    Err(error) => tracing::error!(error, "the engine is away; pods are left alone"),
+                }
+                *known = Some(state);
+            }
+            changed
+        });
+    }
+}
+
+/// Gives the reason for which a pod that is not ready is replaced elsewhere.
+fn strand(status: &mut PodStatus) {
+    let mut conditions = status.conditions.iter_mut().flatten();
+    if let Some(ready) = conditions.find(|one| one.type_ == "Ready" && one.status == "False") {
+        ready.reason = Some(STRANDED.into());
+        ready.message = Some("a container has ended, and its engine is away".into());
+    }
+}
