@@ -1,14 +1,46 @@
 //! How the binary is linked.
 
-fn main() {
+use std::path::Path;
+use std::{env, fs, io};
+
+/// The functions that run at the start and at rest, in groups that each begin with a comment.
+const HOT: &str = "hot.txt";
+
+fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
+    println!("cargo:rerun-if-changed={HOT}");
+    let var = |name: &str| env::var(name).unwrap_or_default();
+    let crt_static = var("CARGO_CFG_TARGET_FEATURE").contains("crt-static");
+    if var("CARGO_CFG_TARGET_OS") != "linux" || var("CARGO_CFG_TARGET_ENV") != "gnu" || crt_static {
+        return Ok(());
+    }
     // At a fixed place, as Go's binaries are: nothing has to be relocated at the start, which would read
     // the list of what to relocate and write to half a thousand pages that otherwise stay as they are in
     // the file. Stacks, heap and libraries still lie anywhere.
-    let is = |name: &str, value: &str| std::env::var(name).as_deref() == Ok(value);
-    let features = std::env::var("CARGO_CFG_TARGET_FEATURE").unwrap_or_default();
-    let crt_static = features.split(',').any(|feature| feature == "crt-static");
-    if is("CARGO_CFG_TARGET_OS", "linux") && is("CARGO_CFG_TARGET_ENV", "gnu") && !crt_static {
-        println!("cargo:rustc-link-arg-bins=-no-pie");
+    println!("cargo:rustc-link-arg-bins=-no-pie");
+
+    // Rust links with LLD there. Not every other linker knows `INSERT`.
+    let is_lld = var("CARGO_CFG_TARGET_ARCH") == "x86_64"
+        && var("RUSTC_LINKER").is_empty()
+        && !var("CARGO_ENCODED_RUSTFLAGS").contains("link");
+    if is_lld && var("PROFILE") == "release" {
+        let path = Path::new(&var("OUT_DIR")).join("hot.ld");
+        fs::write(&path, script(&fs::read_to_string(HOT)?))?;
+        println!("cargo:rustc-link-arg-bins=-T{}", path.display());
     }
+    Ok(())
+}
+
+/// A linker script that puts the functions side by side. The kernel maps 64 KiB of code around each one that
+/// runs, which is most of the binary if they are scattered.
+fn script(hot: &str) -> String {
+    let mut script = String::from("SECTIONS { .text.hot : {\n");
+    for group in hot.split("\n#").skip(1) {
+        script += "*(";
+        for name in group.lines().skip(1) {
+            script.extend([" .text.", name, " .text.unlikely.", name]);
+        }
+        script += ")\n";
+    }
+    script + "} } INSERT BEFORE .text;\n"
 }

@@ -5,6 +5,7 @@ mod bench;
 mod check;
 mod clients;
 mod demo;
+mod hot;
 mod image;
 mod schema;
 mod shell;
@@ -37,6 +38,7 @@ usage: cargo xtask VERB
                    api brings api3 along; failover measures etcd too where Debian's is installed
   sim [ARGS…]      a thousand simulated clusters; --seeds N, --from N, or arguments of `skiff sim`
   schema [VERSION] the types of Kubernetes, api/schema.txt, from public data (1.37)
+  hot              the functions that run at rest, cli/hot.txt; when `bench memory` has grown
   clients          the third-party clients that the tests drive, into target/clients
   image            the demo shop's images skiff/shop:v1 and :v2";
 
@@ -62,6 +64,7 @@ fn run(args: &[String]) -> Done {
         "clients" => clients::common().and_then(|()| clients::fabric8()),
         "demo" => demo::demo(rest),
         "fix" => check::fix(),
+        "hot" => hot::hot(),
         "image" => image::shop(),
         "schema" => schema::schema(rest),
         "sim" => sim::sim(rest),

@@ -34,10 +34,5 @@ pub(crate) fn schema(args: &[String]) -> Done {
     }
     let mut print = command("python3", ["xtask/src/schema.py", version]);
     let table = shell::read(print.arg(folder))?;
-    let path = shell::root().join("api/schema.txt");
-    let file = |source| Failure::File {
-        path: path.clone(),
-        source,
-    };
-    std::fs::write(&path, table + "\n").map_err(file)
+    shell::write("api/schema.txt", &table)
 }

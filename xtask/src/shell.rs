@@ -99,6 +99,15 @@ pub(crate) fn read(command: &mut Command) -> Done<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
+/// Writes a file of the project: the text and a newline.
+///
+/// # Errors
+/// [`Failure::File`].
+pub(crate) fn write(file: &str, text: &str) -> Done {
+    let path = root().join(file);
+    std::fs::write(&path, format!("{text}\n")).map_err(|source| Failure::File { path, source })
+}
+
 /// Whether a command can be started and ends well; prints nothing.
 pub(crate) fn works(command: &mut Command) -> bool {
     command
