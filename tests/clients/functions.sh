@@ -38,3 +38,33 @@ END
 
 # One line with the JSONPath $2 of each pod of the workload $1.
 pods() { kubectl get pods -l "app=$1" -o jsonpath="[{range .items[*]}$2;{end}]"; }
+
+# Applies an object of the version $1, the kind $2 and the name $3, with the further fields $4.
+object() { kubectl apply -f - <<<"apiVersion: $1"$'\n'"kind: $2"$'\n'"metadata: {name: $3}"$'\n'"$4"; }
+
+# Applies the claim $1. $2 are more fields of its spec.
+claim() { object v1 PersistentVolumeClaim "$1" "spec: {${2:+$2,} accessModes: [${MODE:-ReadWriteOnce}], resources: {requests: {storage: 1Mi}}}"; }
+
+# Applies the volume $1, with the source and the other fields $2.
+volume() { object v1 PersistentVolume "$1" "spec: {$2, accessModes: [${MODE:-ReadWriteOnce}], capacity: {storage: 1Gi}}"; }
+
+# Applies a pod of the name $1, which may go on with its labels. $2 are more fields of its spec, $3 of its container.
+pod() {
+  object v1 Pod "$1" "spec: {${2:+$2,} terminationGracePeriodSeconds: 0,
+    containers: [{${3:+$3,} name: main, image: '$IMAGE', command: [sleep, '999']}]}"
+}
+
+# Applies the pod $1 with the claim $2 at /v. $3 are more fields of its spec.
+user() { pod "$1" "${3:+$3,} volumes: [{name: v, persistentVolumeClaim: {claimName: $2}}]" 'volumeMounts: [{name: v, mountPath: /v}]'; }
+
+# The node of the pod $1, or why it has none.
+where() { kubectl get pod "$1" -o jsonpath='[{.spec.nodeName}{.status.conditions[?(@.type=="PodScheduled")].message}]'; }
+
+# A selector of nodes: those that have the value $2 in the label $1.
+nodes() { echo "matchExpressions: [{key: $1, operator: In, values: [$2]}]"; }
+
+# An even spread of the app a over zones by their old label, with the further fields $1.
+spread() { echo "topologySpreadConstraints: [{$1, maxSkew: 1, topologyKey: failure-domain.beta.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: a}}}]"; }
+
+# Applies the autoscaler of the Deployment busy, with the fields $1.
+scaler() { object autoscaling/v2 HorizontalPodAutoscaler busy "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: busy}, $1}"; }

@@ -9,10 +9,10 @@ use ring::{digest, hmac};
 /// The secret key that the server knows.
 pub const SECRET: &str = "open sesame";
 
-/// Serves until the test ends. Returns the endpoint.
+/// Serves at an address of this machine until the test ends. Returns the endpoint.
 #[must_use]
-pub fn serve() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+pub fn serve(address: &str) -> String {
+    let listener = TcpListener::bind((address, 0)).expect("a port");
     let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
     std::thread::spawn(move || {
         let mut bucket = Bucket::default();

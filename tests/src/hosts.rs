@@ -85,7 +85,7 @@ impl Hosts {
             "link add {own} type veth peer name test netns {switch}"
         ));
         ip(&format!("-n {switch} link set test master br0 up"));
-        ip(&format!("addr add 10.98.{subnet}.1/24 dev {own}"));
+        ip(&format!("addr add {}/24 dev {own}", self.own_address()));
         ip(&format!("link set {own} up"));
     }
 
@@ -99,6 +99,12 @@ impl Hosts {
     #[must_use]
     pub fn address(&self, number: usize) -> String {
         format!("10.{}.{}.{}", self.net(number), self.subnet, 11 + number)
+    }
+
+    /// Where the hosts reach the test's own process.
+    #[must_use]
+    pub fn own_address(&self) -> String {
+        format!("10.98.{}.1", self.subnet)
     }
 
     /// The second part of a host's address.

@@ -1,22 +1,23 @@
-//! Metrics and autoscalers, with real pods and real kubectl: see `tests/clients/autoscaling/`.
+//! Metrics and autoscalers, on three hosts, with real kubectl: see `tests/clients/autoscaling/`.
 
 use skiff_tests::clients::{run_table, shell};
-use skiff_tests::cluster::{Cluster, free_address};
-use skiff_tests::given::BUSYBOX;
+use skiff_tests::{cluster::Cluster, hosts::Hosts, world::World};
 
 /// This version makes autoscalers in `autoscaling/v1`.
 const KUBECTL: &str = "kubectl-1.27";
 
 #[test]
 fn replicas_follow_the_load_through_a_server_that_does_not_lead() {
-    let (mut cluster, gateway) = (Cluster::servers(3), free_address());
-    cluster.engine.busybox_image(BUSYBOX);
-    let node = format!("{}-1", cluster.prefix);
-    cluster.add_agent_with(&node, &[&format!("--gateway={gateway}")]);
-    cluster.wait_for_nodes(1);
+    let mut world = World::without_nodes(Cluster::servers_on(Hosts::new(3)), 3);
+    let gateway = format!("{}:8000", world.hosts().address(1));
+    world.start_agent(0, &[]);
+    world.start_agent(1, &[&format!("--gateway={gateway}")]);
+    world.start_agent(2, &[]);
+    let cluster = &world.cluster;
+    cluster.wait_for_nodes(3);
     cluster.skiff("cluster transfer").ok();
-    shell(&cluster, KUBECTL, &format!("echo {gateway} >gateway")).ok();
-    let mut rows = run_table(&cluster, KUBECTL, "autoscaling/table.txt");
+    shell(cluster, KUBECTL, &format!("echo {gateway} >gateway")).ok();
+    let mut rows = run_table(cluster, KUBECTL, "autoscaling/table.txt");
     rows.retain(|row| !row.ends_with("| works"));
     assert!(rows.is_empty(), "{}", rows.join("\n"));
 }

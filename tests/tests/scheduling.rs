@@ -1,11 +1,11 @@
-//! The scheduler with real agents: a gang that stays apart, preemption within a budget, and a move to a new node.
+//! The scheduler on three hosts: a gang that stays apart, preemption within a budget, and a move to a new node.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_tests::api::{Api, Call};
 use skiff_tests::cluster::{Cluster, condition, text};
-use skiff_tests::{given, wait};
+use skiff_tests::{given, hosts::Hosts, wait, world::World};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
@@ -17,13 +17,14 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn pods_are_placed_by_their_groups_terms_and_priorities() {
-    let mut cluster = Cluster::with_agents(1);
-    let api = cluster.api();
+    let mut world = World::without_nodes(Cluster::server_on(Hosts::new(3)), 3);
+    world.start_agent(0, &[]);
+    let (cluster, api) = (&world.cluster, world.cluster.api());
     wrong_objects_are_refused(&api);
-    let mut web = given::deployment("web", 2, given::FOREVER);
+    let mut web = given::deployment("web", 3, given::FOREVER);
     web["metadata"]["annotations"] = json!({"skiff.io/rebalance": "true"});
     api.create(DEPLOYMENTS, &web);
-    cluster.wait_for_pods("default", "app=web", 2);
+    cluster.wait_for_pods("default", "app=web", 3);
 
     let mut gang = given::deployment("gang", 2, given::FOREVER);
     let spec = &mut gang["spec"]["template"]["spec"];
@@ -34,9 +35,9 @@ fn pods_are_placed_by_their_groups_terms_and_priorities() {
     api.create(GROUPS, &json!({"metadata": {"name": "gang"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 2}}}}));
     wait_for(&api, GROUPS, "and 1 fit");
     assert_eq!(nodes(&cluster.pods("default", "app=gang")), ["", ""]);
-    cluster.add_agent(&format!("{}-2", cluster.prefix));
-    let both = nodes(&cluster.wait_for_pods("default", "app=gang", 2));
-    assert_ne!(both[0], both[1]);
+    world.start_agent(1, &[]);
+    let both = nodes(&world.cluster.wait_for_pods("default", "app=gang", 2));
+    assert_eq!(both, ["n0", "n1"]);
     assert_eq!(
         condition(
             &api.get(&format!("{GROUPS}/gang")),
@@ -61,13 +62,16 @@ fn pods_are_placed_by_their_groups_terms_and_priorities() {
         &json!({"spec": {"minAvailable": 1}}),
     );
     assert_eq!(api.send(&relax).status, 200);
-    cluster.wait_for_pods("default", "app=urgent", 1);
+    world.cluster.wait_for_pods("default", "app=urgent", 1);
     wait_for(&api, EVENTS, "Preempted by pod");
 
+    world.start_agent(2, &[]);
     wait_for(&api, EVENTS, "Rebalanced");
     wait::until("each node has a replica", WAIT_MAX, || {
-        let found = nodes(&cluster.pods("default", "app=web"));
-        (found == both).then_some(()).ok_or(format!("{found:?}"))
+        let found = nodes(&world.cluster.pods("default", "app=web"));
+        (found == ["n0", "n1", "n2"])
+            .then_some(())
+            .ok_or(format!("{found:?}"))
     });
 }
 

@@ -1,4 +1,4 @@
-//! Data that outlives its pods, its agent and its node, on a real Engine.
+//! Data that outlives its pods, its agent and its node, on three hosts.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,35 +6,37 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
-use skiff_tests::given::{self, BUSYBOX, FOREVER};
-use skiff_tests::{bucket, wait};
+use skiff_tests::given::{self, FOREVER};
+use skiff_tests::{bucket, docker::Engine, hosts::Hosts, wait, world::World};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
-/// The node of `skiff dev`.
-const HOME: &str = "node-1";
+/// Where the data is written, where it moves to, and where its backups go. The server is on the last one's host.
+const HOME: &str = "n1";
+const AWAY: &str = "n2";
+const SPARE: &str = "n0";
 /// Whether the claim `data` holds what its first pod wrote.
 const INTACT: &str = "cd /v/sub && busybox md5sum -c sum && [ $(busybox stat -c %u:%g big) = 7:8 ]";
 
 #[test]
 fn data_stays() {
-    let mut cluster = Cluster::dev(1);
-    let away = &format!("{}-away", cluster.prefix);
-    cluster.engine.busybox_image(BUSYBOX);
-    written(&cluster);
-    cluster.server.terminate(UP_MAX);
-    cluster.restart_server();
-    cluster.add_agent(away);
-    cluster.wait_for_nodes(2);
-    run(&cluster, &pod(HOME, "data", INTACT));
-    grown(&cluster);
-    other_sources(&cluster);
-    in_a_file(&cluster);
-    moved(&cluster, away);
-    in_a_bucket(&cluster);
-    node_lost(&mut cluster, away);
-    reclaimed(&cluster);
+    let mut world = World::new(Hosts::new(3), 3, &[]);
+    written(&world.cluster);
+    world.cluster.agent(HOME).terminate(UP_MAX);
+    world.cluster.server.terminate(UP_MAX);
+    world.cluster.restart_server();
+    world.start_agent(1, &[]);
+    let (engine, cluster) = (world.engine(1), &mut world.cluster);
+    cluster.wait_for_nodes(3);
+    run(cluster, &pod(HOME, "data", INTACT));
+    grown(cluster);
+    other_sources(cluster, &engine);
+    in_a_file(cluster);
+    moved(cluster);
+    in_a_bucket(cluster);
+    node_lost(cluster);
+    reclaimed(cluster);
 }
 
 fn written(cluster: &Cluster) {
@@ -66,7 +68,7 @@ fn grown(cluster: &Cluster) {
 }
 
 /// A path of the node, read-only; and an ephemeral claim on a volume of Docker.
-fn other_sources(cluster: &Cluster) {
+fn other_sources(cluster: &Cluster, engine: &Engine) {
     let _file = cluster.file("given", "");
     let given = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "given"},
         "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": cluster.folder()}}});
@@ -89,7 +91,7 @@ fn other_sources(cluster: &Cluster) {
     cluster.api().create(PODS, &user);
     shows(cluster, "get pod p -o yaml", "phase: Succeeded");
     let name = text(&volume_of(cluster, "p-v")["spec"]["csi"]["volumeHandle"]);
-    let exists = || cluster.engine.docker(&["volume", "inspect", &name]).code == 0;
+    let exists = || engine.docker(&["volume", "inspect", &name]).code == 0;
     assert!(exists());
     cluster.skiff("delete pod p").ok();
     gone("the Docker volume", exists);
@@ -115,17 +117,17 @@ fn in_a_file(cluster: &Cluster) {
     assert!(said.contains("s old"), "{said}");
     run(cluster, &pod(HOME, "twin", INTACT));
     // Data that has vanished is not replaced by an empty directory.
-    fs::remove_dir_all(at_home(cluster, "twin")).expect("remove");
+    fs::remove_dir_all(directory(cluster, HOME, "twin")).expect("remove");
     cluster.api().create(PODS, &pod(HOME, "twin", "true"));
     shows(cluster, "get events", "directory is not on this node");
     cluster.skiff("delete pod p").ok();
 }
 
-fn moved(cluster: &Cluster, away: &str) {
-    let old = at_home(cluster, "data");
-    cluster.skiff(&format!("volume move data {away}")).ok();
+fn moved(cluster: &Cluster) {
+    let old = directory(cluster, HOME, "data");
+    cluster.skiff(&format!("volume move data {AWAY}")).ok();
     cluster.api().create(PODS, &pod(HOME, "data", "true"));
-    shows(cluster, "get events", &format!("is on {away}"));
+    shows(cluster, "get events", &format!("is on {AWAY}"));
     let refused = cluster.skiff(&format!("volume move data {HOME}")).refused();
     assert!(refused.contains("pod p uses the claim"), "{refused}");
     cluster.skiff("delete pod p").ok();
@@ -138,7 +140,7 @@ fn in_a_bucket(cluster: &Cluster) {
         "volume backup data --to s3://b/dä+ta.tar",
     );
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "skiff-s3"}, "stringData":
-        {"AWS_ENDPOINT_URL": bucket::serve(), "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "wrong"}});
+        {"AWS_ENDPOINT_URL": bucket::serve(&cluster.hosts().own_address()), "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "wrong"}});
     cluster.api().create(secrets, &secret);
     let refused = cluster.skiff(backup).refused();
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
@@ -158,38 +160,37 @@ fn in_a_bucket(cluster: &Cluster) {
     );
 }
 
-fn node_lost(cluster: &mut Cluster, away: &str) {
+fn node_lost(cluster: &mut Cluster) {
     cluster
-        .skiff(&format!("volume backup data --to node/{HOME} --every 1s"))
+        .skiff(&format!("volume backup data --to node/{SPARE} --every 1s"))
         .ok();
-    run(cluster, &pod(away, "data", "echo >/v/late"));
+    run(cluster, &pod(AWAY, "data", "echo >/v/late"));
     wait::until("a scheduled backup has the late file", PODS_MAX, || {
         let last =
             text(&volume_of(cluster, "data")["metadata"]["annotations"]["skiff.io/last-backup"]);
         let copy = cluster
-            .data()
-            .join("agents")
-            .join(HOME)
+            .folder()
+            .join(SPARE)
             .join(last.replace("pv/", "volumes/"));
         copy.join("late").exists().then_some(()).ok_or(last)
     });
-    cluster.agent(away).kill();
+    cluster.agent(AWAY).kill();
     shows(cluster, "get pvc data -o yaml", "NodeNotReady");
     let said = cluster.skiff("volume restore data").ok();
     assert!(
-        said.contains("on node node-1") && said.contains("s old"),
+        said.contains("on node n0") && said.contains("s old"),
         "{said}"
     );
     run(
         cluster,
-        &pod(HOME, "data", &format!("[ -f /v/late ] && {INTACT}")),
+        &pod(SPARE, "data", &format!("[ -f /v/late ] && {INTACT}")),
     );
     shows(cluster, "get events", "BackupFailed");
 }
 
 fn reclaimed(cluster: &Cluster) {
-    let dir = at_home(cluster, "data");
-    cluster.api().create(PODS, &pod(HOME, "data", FOREVER));
+    let dir = directory(cluster, SPARE, "data");
+    cluster.api().create(PODS, &pod(SPARE, "data", FOREVER));
     let _pods = cluster.wait_for_pods("default", "app=p", 1);
     assert!(
         cluster
@@ -246,11 +247,10 @@ fn volume_of(cluster: &Cluster, claim: &str) -> Value {
         .get(&format!("{VOLUMES}/{}", text(&claim["spec"]["volumeName"])))
 }
 
-fn at_home(cluster: &Cluster, claim: &str) -> PathBuf {
+fn directory(cluster: &Cluster, node: &str, claim: &str) -> PathBuf {
     let dir = cluster
-        .data()
-        .join("agents")
-        .join(HOME)
+        .folder()
+        .join(node)
         .join(text(&volume_of(cluster, claim)["spec"]["local"]["path"]));
     assert!(dir.is_dir(), "{}", dir.display());
     dir

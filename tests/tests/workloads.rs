@@ -8,9 +8,9 @@ use skiff_tests::world::World;
 #[test]
 fn a_whole_stack_runs_on_three_hosts() {
     let world = World::new(Hosts::new(3), 3, &[]);
-    let tables = ["workloads/table.txt", "workloads/fields.txt"];
-    let mut rows = tables
-        .map(|table| run_table(&world.cluster, "kubectl-1.37", table))
+    let mut rows = ["table", "fields", "placement", "storage"]
+        .map(|name| format!("workloads/{name}.txt"))
+        .map(|table| run_table(&world.cluster, "kubectl-1.37", &table))
         .concat();
     rows.retain(|row| !row.ends_with("| works"));
     assert!(rows.is_empty(), "{}", rows.join("\n"));
