@@ -55,6 +55,20 @@ pub(crate) fn spark() -> Done {
     install("spark", &script)
 }
 
+/// QEMU, and a kernel with NFS for it.
+pub(crate) fn guest() -> Done {
+    if !cfg!(target_arch = "x86_64") {
+        return Err(Failure::Missing("the guest's kernel is for x86-64".into()));
+    }
+    tools::installed("qemu-system-x86_64", "qemu-system-x86")?;
+    tools::installed("depmod", "kmod")?;
+    tools::installed("busybox", "busybox-static")?;
+    install(
+        "guest",
+        include_str!("../../tests/clients/guest/install.sh"),
+    )
+}
+
 /// Runs a script in an empty folder, unless the same script has succeeded in that very place.
 fn install(name: &str, script: &str) -> Done {
     let folder = shell::target_dir().join("clients").join(name);

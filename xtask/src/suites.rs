@@ -62,7 +62,7 @@ pub(crate) const SUITES: &[Suite] = &[
     },
     Suite {
         name: "scheduling",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
+        needs: &ON_HOSTS,
     },
     Suite {
         name: "kubectl_network",
@@ -78,9 +78,10 @@ pub(crate) const SUITES: &[Suite] = &[
         name: "autoscaling",
         needs: &[
             Need::Skiff,
+            Need::Hosts,
             Need::Docker,
+            Need::SecondEngine,
             Need::Busybox,
-            Need::Network,
             Need::Clients,
             Need::Curl,
         ],
@@ -180,7 +181,7 @@ pub(crate) const SUITES: &[Suite] = &[
     },
     Suite {
         name: "volumes",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
+        needs: &ON_HOSTS,
     },
     Suite {
         name: "images",
@@ -253,6 +254,17 @@ pub(crate) const SUITES: &[Suite] = &[
             Need::SecondEngine,
             Need::Busybox,
             Need::Clients,
+        ],
+    },
+    Suite {
+        name: "nfs",
+        needs: &[
+            Need::Skiff,
+            Need::Hosts,
+            Need::Docker,
+            Need::Busybox,
+            Need::Clients,
+            Need::Guest,
         ],
     },
     Suite {

@@ -28,6 +28,8 @@ pub(crate) enum Need {
     Clients,
     /// The Java client, which is large.
     Fabric8,
+    /// An emulated machine with another kernel.
+    Guest,
     /// A static busybox, from which test images are made.
     Busybox,
     /// The right to mount file systems, and ext4's tools.
@@ -62,6 +64,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Kubectl => installed("kubectl", "kubernetes-client"),
         Need::Clients => clients::common(),
         Need::Fabric8 => clients::fabric8(),
+        Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),
         Need::SecondEngine => root("starting a Docker Engine"),
