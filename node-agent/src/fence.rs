@@ -4,7 +4,7 @@
 mod leases;
 pub mod watchdog;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,6 +104,7 @@ impl Fence {
     pub(crate) async fn keep(tools: Arc<Tools>, mut view: watch::Receiver<View>) {
         let fence = &tools.fence;
         let (mut renewed, begun) = (fence.leases.subscribe(), now());
+        let mut told = BTreeSet::new();
         loop {
             let seen = view.borrow_and_update().clone();
             let mut held = fence.held.lock().await;
@@ -120,8 +121,9 @@ impl Fence {
             let is_over =
                 |pod: &str| fence.leases.borrow().end(pod).unwrap_or(begun + LEASE) <= now();
             for (id, (pod, _)) in held.iter().filter(|(_, (pod, _))| is_over(pod)) {
-                kill(&tools, &seen, pod, id);
+                kill(&tools, &seen, pod, id, told.insert(id.clone()));
             }
+            told.retain(|id| held.contains_key(id));
             let is_idle = held.is_empty();
             drop(held);
             tokio::select! {
@@ -156,7 +158,7 @@ fn follow(held: &mut Held, view: &View) {
 }
 
 /// Has the engine kill a container, too: the watchdog cannot where it lacks the rights.
-fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId) {
+fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId, is_news: bool) {
     let Some(sight) = view
         .sights
         .get(pod)
@@ -165,9 +167,11 @@ fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId) {
         return;
     };
     let message = "Killing its containers: no leader has renewed its lease";
-    tools
-        .events
-        .pod(&sight.pod, Tone::Warning, "LeaseExpired", message.into());
+    if is_news {
+        tools
+            .events
+            .pod(&sight.pod, Tone::Warning, "LeaseExpired", message.into());
+    }
     let (runtime, id) = (Arc::clone(&tools.runtime), id.clone());
     // The next look is the retry.
     tokio::spawn(async move {

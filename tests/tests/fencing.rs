@@ -22,7 +22,7 @@ enum Fault {
     Freeze,
     Power,
     Engine,
-    /// An Engine that has crashed stops all containers, and waits ten seconds for one that ignores SIGTERM.
+    /// An Engine that has crashed stops all containers, and waits long for one that ignores SIGTERM.
     SlowEngine,
 }
 
@@ -127,7 +127,8 @@ fn survive(world: &mut World, fault: Fault) {
     });
     let (name, engine) = (format!("n{node}"), world.engine(node));
     if fault == Fault::SlowEngine {
-        let stubborn = ["run", "--detach", "--rm", given::BUSYBOX, "sleep", "999"];
+        let stubborn = "run --detach --rm --stop-timeout 14".split(' ');
+        let stubborn: Vec<_> = stubborn.chain([given::BUSYBOX, "sleep", "999"]).collect();
         engine.docker(&stubborn).ok();
     }
     let began = Instant::now();
@@ -144,13 +145,11 @@ fn survive(world: &mut World, fault: Fault) {
     }
     let (next, _) = successor(world, "web", &web, (fault, began));
     let (other, new) = successor(world, "db", &old, (fault, began));
-    assert!(
-        fault == Fault::Engine || (next != node && other != node),
-        "{fault:?}"
-    );
+    let has_moved = next != node && other != node;
+    assert!(has_moved || fault == Fault::Engine, "{fault:?}");
     world.dockerd(node).wait();
     // An Engine that was away when a container ended has no time for that: only the file tells.
-    if fault != Fault::SlowEngine {
+    if other == node || !matches!(fault, Fault::Engine | Fault::SlowEngine) {
         assert_eq!(
             engine.inspect(&old, "{{.State.Running}}"),
             "false",

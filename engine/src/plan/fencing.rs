@@ -75,7 +75,9 @@ impl Grantor {
             let news = sent
                 .get(&**name)
                 .filter(|sent| lease.answered != Some(**sent));
-            let is_stranded = !node.ready && pod.pod().is_some_and(|view| view.stranded);
+            let is_stranded = !node.ready
+                && pod.meta().controller().is_some()
+                && pod.pod().is_some_and(|view| view.stranded);
             let should_leave =
                 (is_stranded || is_broken(node, stamper.at())) && has_ready_node(state);
             if let Some(sent) = news.filter(|_| !should_leave) {

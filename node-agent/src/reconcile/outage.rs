@@ -1,22 +1,23 @@
 //! Whether the engine is there, and what is said of pods while it is not.
 //!
 //! An engine that starts takes connections long before it answers them, and so does a socket that systemd
-//! holds for it. So it also counts as away when its events have broken off and a list is not answered.
+//! holds for it. So it also counts as away when its events have broken off and it answers nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use skiff_api::STRANDED;
 use skiff_api::k8s_openapi::api::core::v1::PodStatus;
-use tokio::sync::Notify;
+use skiff_api::{NODE_LOST, STRANDED};
+use tokio::{sync::Notify, time::timeout};
 
 use super::{Between, ENGINE_RETRY, Reconciler};
 use crate::chain::Chain;
-use crate::pod::{DesiredPod, RestartPolicy};
+use crate::pod::{DesiredPod, Part, RestartPolicy, Role};
 use crate::probe::Endings;
 use crate::runtime::{Observed, Runtime, RuntimeError};
+use crate::{memory::Health, sight::Sight};
 
 /// While a list is not answered, ends of containers are looked for this often.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
@@ -24,9 +25,9 @@ const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 /// What has happened since the engine's last answer.
 #[derive(Default)]
 pub(super) struct Outage {
-    /// Its events broke off, or a list failed.
+    /// It counts as away.
     is_on: bool,
-    /// The pods whose loss of a container was reported. A second report would undo the servers' marks.
+    /// The pods whose loss of a container was reported. A later report would undo the mark of a lost pod.
     reported: BTreeSet<Arc<str>>,
 }
 
@@ -64,10 +65,11 @@ pub(crate) async fn listen(runtime: Arc<dyn Runtime>, endings: Endings, wake: Ar
 impl Reconciler {
     /// Asks the engine what exists, and shows how it is.
     pub(super) async fn list(&self, between: &mut Between) -> Result<Observed, RuntimeError> {
-        let mut list = self.tools.runtime.list();
+        let (mut list, mut is_broken) = (self.tools.runtime.list(), false);
         loop {
-            between.outage.is_on |= self.probes.take_break();
-            match tokio::time::timeout(ANSWER_WITHIN, &mut list).await {
+            let listed = timeout(ANSWER_WITHIN, &mut list).await;
+            is_broken |= self.probes.take_break();
+            match listed {
                 Ok(Ok(observed)) => {
                     between.outage = Outage::default();
                     self.show_engine(Ok(()));
@@ -77,27 +79,33 @@ impl Reconciler {
                     self.report_outage(between, Chain(&error).to_string());
                     return Err(error);
                 }
-                Err(_) if between.outage.is_on => {
+                Err(_) if between.outage.is_on || (is_broken && !self.answers().await) => {
                     let why = "it has closed its connection and does not answer";
                     self.report_outage(between, why.into());
                 }
-                Err(_) => {}
+                Err(_) => self.report_ends(between),
             }
         }
+    }
+
+    async fn answers(&self) -> bool {
+        let ping = timeout(ANSWER_WITHIN, self.tools.runtime.ping());
+        matches!(ping.await, Ok(Ok(())))
     }
 
     /// Says that the engine is away, and which pods have lost a container since the last list.
     fn report_outage(&self, between: &mut Between, why: String) {
         between.outage.is_on = true;
         self.show_engine(Err(why));
-        let (view, ended) = (self.view.borrow().clone(), self.probes.health().ended);
-        let hit = view.sights.iter().filter(|(uid, sight)| {
-            sight.all().any(|one| ended.contains_key(&one.id))
+        let (view, health) = (self.view.borrow().clone(), self.probes.health());
+        let known = self.desired.borrow().clone();
+        let hit = view.desired.pods.iter().filter(|(uid, pod)| {
+            let sight = view.sights.get(*uid);
+            sight.is_some_and(|sight| has_lost_container(pod, sight, &health))
+                && known.pods.get(*uid).is_some_and(|pod| !is_lost(pod))
                 && between.outage.reported.insert(Arc::clone(uid))
         });
-        let hit: Vec<&DesiredPod> = hit
-            .filter_map(|(uid, _)| Some(&**view.desired.pods.get(uid)?))
-            .collect();
+        let hit: Vec<&DesiredPod> = hit.map(|(_, pod)| &**pod).collect();
         let now = (self.tools.clock)();
         for (pod, mut status) in self.statuses_of(between, hit.into_iter(), &view.sights, now) {
             // Other pods may have done their work: only the engine can tell.
@@ -122,6 +130,20 @@ impl Reconciler {
             changed
         });
     }
+}
+
+/// Whether a container has ended that the pod needs to be ready.
+fn has_lost_container(pod: &DesiredPod, sight: &Sight, health: &Health) -> bool {
+    let lasting = |part: &&Part| matches!(part.role, Role::Main | Role::Sidecar);
+    let parts = pod.parts.iter().filter(lasting);
+    parts
+        .filter_map(|part| sight.latest(&part.name))
+        .any(|container| health.ended.contains_key(&container.id))
+}
+
+fn is_lost(pod: &DesiredPod) -> bool {
+    let status = pod.wire.status.as_ref();
+    status.is_some_and(|status| status.reason.as_deref() == Some(NODE_LOST))
 }
 
 /// Gives the reason for which a pod that is not ready is replaced elsewhere.

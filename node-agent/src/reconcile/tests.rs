@@ -4,6 +4,7 @@ mod files;
 mod images;
 mod isolation;
 mod lifecycle;
+mod outage;
 mod rig;
 
 use std::time::Duration;

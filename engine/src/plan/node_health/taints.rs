@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use skiff_api::{DISK_PRESSURE, Effect, Key, Kind, Millis, NOT_READY, UNREACHABLE};
 
-use super::{Health, UNREADY_PATIENCE};
+use super::{Health, STRANDED_PATIENCE, UNREADY_PATIENCE};
 use crate::draft::Draft;
 use crate::plan::condition;
 use crate::state::State;
@@ -76,11 +76,9 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
             (UNREACHABLE, there.collect())
         }
     };
-    if health == Health::Ready
-        && [NOT_READY, UNREACHABLE]
-            .iter()
-            .any(|key| has(key, Effect::NoExecute))
-    {
+    let may_have_lost_pods = has(UNREACHABLE, Effect::NoExecute)
+        || added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_PATIENCE) <= now);
+    if health == Health::Ready && may_have_lost_pods {
         node.annotate(WELL_SINCE, Some(&now.rfc3339()));
     }
     let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();

@@ -369,6 +369,12 @@ fn a_stranded_pod_is_replaced_soon_but_only_if_its_node_takes_no_others() {
     world.now = world.now.after(STRANDED_PATIENCE);
     pass(&mut world, &[]);
     assert_eq!((lost(&world), leaving(&world)), (vec!["p3".into()], vec![]));
+    world.change(&Key::cluster(Kind::Node, "n3"), |n3| {
+        n3["status"]["conditions"][0]["status"] = "True".into();
+    });
+    pass(&mut world, &[]);
+    assert_eq!(taints(&world, "n3"), [""; 0]);
+    assert!(unsettled_until(&world.state, "n3", world.now).is_some());
 }
 
 #[test]

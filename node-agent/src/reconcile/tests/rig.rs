@@ -19,7 +19,7 @@ use crate::fields::Place;
 use crate::images::{ImageKeeper, Loader, Means, Pulls, Thresholds};
 use crate::memory::{Failures, Renewed};
 use crate::network::{Enforcement, Isolation, NetworkState};
-use crate::probe::Probes;
+use crate::probe::{Endings, Probes};
 use crate::reconcile::{EngineState, Reconciler, View};
 use crate::resolver::ClusterDns;
 use crate::runtime::simulated::{Images, SimRuntime};
@@ -233,6 +233,8 @@ pub(super) struct Rig {
     agent: JoinSet<()>,
     /// Where images can be sent.
     pub(super) loader: Option<Loader>,
+    /// What the engine and the kernel would tell.
+    endings: Option<(Endings, Arc<Notify>)>,
 }
 
 impl Rig {
@@ -255,6 +257,7 @@ impl Rig {
             engine: watch::channel(None).1,
             agent: JoinSet::new(),
             loader: None,
+            endings: None,
         };
         rig.servers.publish();
         rig.start_agent();
@@ -277,6 +280,7 @@ impl Rig {
         let mut synced = skiff_network::Catalog::default();
         synced.synced = true;
         let probes = Probes::new(Arc::clone(&runtime), events.clone(), Arc::clone(&wake));
+        self.endings = Some((probes.endings(), Arc::clone(&wake)));
         let means = Means {
             runtime: Arc::clone(&runtime),
             servers: Arc::clone(&servers),
@@ -390,6 +394,19 @@ impl Rig {
             .into_iter()
             .find(|c| *c.container.name == *name && is_running(c));
         self.sim.exit(&found.unwrap().id, code, false);
+    }
+
+    /// Tells of the end of a container of the pod `web` as the kernel does: the engine's list knows nothing of it.
+    pub(super) fn tell_end(&self, list: &str) {
+        let id = self.status("web")[list][0]["containerID"].take();
+        let id = id.as_str().unwrap().split_once("://").unwrap().1;
+        self.tell(|endings| endings.note(crate::runtime::ContainerId(id.into())));
+    }
+
+    pub(super) fn tell(&self, what: impl FnOnce(&Endings)) {
+        let (endings, wake) = self.endings.as_ref().unwrap();
+        what(endings);
+        wake.notify_one();
     }
 
     pub(super) async fn kill_sandbox(&self) {
