@@ -1,6 +1,7 @@
 //! How the binary is linked.
 
 use std::path::Path;
+use std::process::Command;
 use std::{env, fs, io};
 
 /// The functions that run at the start and at rest, in groups that each begin with a comment.
@@ -19,8 +20,9 @@ fn main() -> io::Result<()> {
     // the file. Stacks, heap and libraries still lie anywhere.
     println!("cargo:rustc-link-arg-bins=-no-pie");
 
-    // Rust links with LLD there. Not every other linker knows `INSERT`.
+    // Other linkers take too long for the script, or do not know `INSERT`.
     let is_lld = var("CARGO_CFG_TARGET_ARCH") == "x86_64"
+        && links_with_lld(&var("RUSTC"))
         && var("RUSTC_LINKER").is_empty()
         && !var("CARGO_ENCODED_RUSTFLAGS").contains("link");
     if is_lld && var("PROFILE") == "release" {
@@ -29,6 +31,17 @@ fn main() -> io::Result<()> {
         println!("cargo:rustc-link-arg-bins=-T{}", path.display());
     }
     Ok(())
+}
+
+/// Whether a compiler brings LLD and uses it by default, as Rust's own releases do since 1.90.
+fn links_with_lld(rustc: &str) -> bool {
+    let ask = |question| {
+        let answer = Command::new(rustc).arg(question).output().ok()?;
+        String::from_utf8(answer.stdout).ok()
+    };
+    let minor = ask("-V").and_then(|version| version.split('.').nth(1)?.parse::<u32>().ok());
+    let libraries = ask("--print=target-libdir").unwrap_or_default();
+    minor >= Some(90) && Path::new(libraries.trim()).join("../bin/gcc-ld").exists()
 }
 
 /// A linker script that puts the functions side by side. The kernel maps 64 KiB of code around each one that
