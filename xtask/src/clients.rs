@@ -62,7 +62,6 @@ pub(crate) fn guest() -> Done {
     }
     tools::installed("qemu-system-x86_64", "qemu-system-x86")?;
     tools::installed("depmod", "kmod")?;
-    tools::installed("busybox", "busybox-static")?;
     install(
         "guest",
         include_str!("../../tests/clients/guest/install.sh"),
