@@ -266,12 +266,7 @@ fn fingerprint(container: &Container) -> String {
         }
     }
     let digest = digest::digest(&digest::SHA256, text.as_bytes());
-    digest
-        .as_ref()
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(digest.as_ref().get(..8).unwrap_or_default())
 }
 
 fn deadline(spec: &PodSpec, status: Option<&PodStatus>) -> Option<Millis> {

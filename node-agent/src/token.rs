@@ -40,12 +40,7 @@ impl JoinToken {
 
 /// The SHA-256 of some bytes, in hex.
 pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
-    let found = digest::digest(&digest::SHA256, bytes);
-    found
-        .as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(digest::digest(&digest::SHA256, bytes))
 }
 
 impl FromStr for JoinToken {

@@ -70,7 +70,7 @@ impl Secret {
         let expanded = self.0.expand(&[b"id"], HKDF_SHA256);
         let filled = expanded.and_then(|expanded| expanded.fill(&mut bytes));
         filled.expect("32 bytes are asked for");
-        hex(bytes.get(..ID_BYTES).unwrap_or_default())
+        hex::encode(bytes.get(..ID_BYTES).unwrap_or_default())
     }
 
     /// The key for one purpose and salt.
@@ -90,24 +90,6 @@ impl Secret {
 pub fn random(bytes: &mut [u8]) -> io::Result<()> {
     let filled = SystemRandom::new().fill(bytes);
     filled.map_err(|_| io::Error::other("the system has no random bytes"))
-}
-
-/// Bytes as text.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// What [`hex`] has written; nothing if it is something else or of another length.
-pub fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let mut bytes = [0; N];
-    let digits = text.as_bytes();
-    if digits.len() != 2 * N || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    for (byte, pair) in bytes.iter_mut().zip(digits.chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
-    }
-    Some(bytes)
 }
 
 /// Encrypts and decrypts with one key. Who encrypts uses each number once.

@@ -82,13 +82,7 @@ impl Bucket {
 }
 
 fn is_signed(request: &str, headers: &BTreeMap<&str, &str>, body: &[u8]) -> bool {
-    let hex = |bytes: &[u8]| {
-        bytes
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>()
-    };
-    let hash = |bytes: &[u8]| hex(digest::digest(&digest::SHA256, bytes).as_ref());
+    let hash = |bytes: &[u8]| hex::encode(digest::digest(&digest::SHA256, bytes));
     let fields: BTreeMap<_, _> = headers["authorization"]
         .split([' ', ','])
         .filter_map(|field| field.split_once('='))
@@ -112,5 +106,5 @@ fn is_signed(request: &str, headers: &BTreeMap<&str, &str>, body: &[u8]) -> bool
             .as_ref()
             .to_vec();
     }
-    hex(&key) == fields["Signature"]
+    hex::encode(&key) == fields["Signature"]
 }

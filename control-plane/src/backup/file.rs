@@ -10,9 +10,10 @@ use std::fmt;
 use std::io;
 
 use bytes::Bytes;
+use hex::FromHex as _;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use skiff_store::seal::{Purpose, Salt, Sealer, Secret, from_hex, hex, random};
+use skiff_store::seal::{Purpose, Salt, Sealer, Secret, random};
 use skiff_store::snapshot::{Assembly, SnapshotError, StateAt};
 
 use super::sealed::{self, Frames};
@@ -132,7 +133,7 @@ pub(crate) fn pieces(
     let mut salt = Salt::default();
     random(&mut salt)?;
     let sealed = Sealed {
-        salt: hex(&salt),
+        salt: hex::encode(salt),
         revision: at.mark.revision,
         objects: at.state.len() as u64,
     };
@@ -229,7 +230,7 @@ impl Reader {
         let (Some(sealed), Some(key)) = (sealed, own.or(self.given.as_ref())) else {
             return Ok(None);
         };
-        let salt = from_hex(&sealed.salt).ok_or(BackupError::Section("its header"))?;
+        let salt = Salt::from_hex(&sealed.salt).map_err(|_| BackupError::Section("its header"))?;
         let secret = sealed::secret(key).ok_or(BackupError::Key)?;
         Ok(Some(secret.sealer(Purpose::Backup, &salt)))
     }

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use http::{Method, Request, Uri};
-use ring::{digest, hmac};
+use ring::hmac;
 use skiff_api::Millis;
+
+use crate::pki::sha256_hex;
 
 const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
 
@@ -24,7 +26,7 @@ impl Signer {
         now: Millis,
     ) -> http::Result<Request<Bytes>> {
         let uri: Uri = address.parse()?;
-        let (time, hash) = (now.rfc3339().replace(['-', ':'], ""), sha256(&body));
+        let (time, hash) = (now.rfc3339().replace(['-', ':'], ""), sha256_hex(&body));
         let (host, path, query) = (
             uri.authority().map_or("", |host| host.as_str()),
             uri.path(),
@@ -39,7 +41,7 @@ impl Signer {
         );
         let text = format!(
             "AWS4-HMAC-SHA256\n{time}\n{scope}\n{}",
-            sha256(canonical.as_bytes())
+            sha256_hex(canonical.as_bytes())
         );
         let sign = |key: Vec<u8>, part: &str| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
@@ -49,7 +51,7 @@ impl Signer {
         let key = scope
             .split('/')
             .fold(format!("AWS4{}", self.secret).into_bytes(), sign);
-        let (id, signature) = (&self.key_id, hex(&sign(key, &text)));
+        let (id, signature) = (&self.key_id, hex::encode(sign(key, &text)));
         let proof = format!(
             "AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}"
         );
@@ -74,14 +76,6 @@ pub(super) fn encode(text: &str) -> String {
         }
     });
     encoded.collect()
-}
-
-fn sha256(bytes: &[u8]) -> String {
-    hex(digest::digest(&digest::SHA256, bytes).as_ref())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

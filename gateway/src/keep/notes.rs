@@ -32,13 +32,8 @@ pub(crate) async fn tell(client: Client, host: String, mut notes: mpsc::Receiver
 fn event(note: &Note, host: &str, now: &str) -> Value {
     let ingress = &note.ingress;
     let told = format!("{}\n{}\n{}", ingress.uid, note.reason, note.message);
-    let hash = digest(&SHA256, told.as_bytes());
-    let hash: String = hash
-        .as_ref()
-        .iter()
-        .take(8)
-        .map(|byte| format!("{byte:02x}"))
-        .collect();
+    let mut hash = hex::encode(digest(&SHA256, told.as_bytes()));
+    hash.truncate(16);
     let message: String = note.message.chars().take(MESSAGE_MAX).collect();
     // `2026-01-02T03:04:05Z`: Kubernetes' older time has no fraction.
     let seconds = now

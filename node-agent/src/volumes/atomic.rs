@@ -123,11 +123,5 @@ fn fingerprint(content: &Content, group: Option<u32>) -> String {
             context.update(part);
         }
     }
-    context
-        .finish()
-        .as_ref()
-        .iter()
-        .take(10)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(context.finish().as_ref().get(..10).unwrap_or_default())
 }

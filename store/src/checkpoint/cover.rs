@@ -5,10 +5,12 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use hex::FromHex as _;
+
 use super::CheckpointError;
 use super::generation::step;
 use crate::private;
-use crate::seal::{Purpose, Sealer, StorageKey, from_hex, hex};
+use crate::seal::{Purpose, Salt, Sealer, StorageKey};
 
 const FILE: &str = "COVER";
 /// Before the salt and the name of the key.
@@ -28,7 +30,7 @@ impl Cover {
             let (salt, sealer) = key.begin(Purpose::Checkpoint)?;
             let mut options = private::open_options();
             let mut file = options.write(true).create_new(true).open(&path)?;
-            writeln!(file, "{WORDS}{} {}", hex(&salt), key.id())?;
+            writeln!(file, "{WORDS}{} {}", hex::encode(salt), key.id())?;
             Ok(sealer)
         };
         step("create", &path, make()).map(|sealer| Self(Some(sealer)))
@@ -50,7 +52,7 @@ impl Cover {
         };
         let words = text.trim_end().strip_prefix(WORDS);
         let parts = words.and_then(|words| words.split_once(' '));
-        let parts = parts.and_then(|(salt, id)| Some((from_hex(salt)?, id)));
+        let parts = parts.and_then(|(salt, id)| Some((Salt::from_hex(salt).ok()?, id)));
         let damaged = CheckpointError::Damaged("nothing says how it is encrypted");
         let (salt, id) = parts.ok_or(damaged)?;
         key.check(id, dir)?;

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Purpose, SALT_BYTES, Salt, Sealer, Secret, from_hex, hex, random};
+use hex::FromHex;
+
+use super::{Purpose, SALT_BYTES, Salt, Sealer, Secret, random};
 use crate::private::{FileError, make_private_dir, sync_dir, write_secret};
 
 /// The key's place below a data directory.
@@ -137,9 +139,9 @@ impl StorageKey {
             }
             Err(source) => return Err(KeyError::Read { file, source }),
         };
-        match from_hex(text.trim()) {
-            Some(secret) => Ok(Self::new(&secret, &file)),
-            None => Err(KeyError::Malformed { file }),
+        match FromHex::from_hex(text.trim()) {
+            Ok(secret) => Ok(Self::new(&secret, &file)),
+            Err(_) => Err(KeyError::Malformed { file }),
         }
     }
 
@@ -149,7 +151,7 @@ impl StorageKey {
         random(&mut secret).map_err(KeyError::Random)?;
         if let Some(dir) = file.parent() {
             make_private_dir(dir)?;
-            write_secret(file, format!("{}\n", hex(&secret)).as_bytes())?;
+            write_secret(file, format!("{}\n", hex::encode(secret)).as_bytes())?;
             sync_dir(dir)?;
         }
         Ok(Self::new(&secret, file))

@@ -46,11 +46,7 @@ fn build(arch: Arch) -> io::Result<Vec<u8>> {
 }
 
 fn sha256(bytes: &[u8]) -> String {
-    let hash = digest::digest(&digest::SHA256, bytes);
-    hash.as_ref()
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(digest::digest(&digest::SHA256, bytes))
 }
 
 /// A tar archive in memory whose entries carry no time and no owner.
