@@ -1,7 +1,10 @@
 //! A volume as a tar archive: files, folders and links with owners and modes. Both the volume and the archive
 //! may be hostile. Nothing outside the volume is read or written. Devices, pipes and sockets are left out.
+//!
+//! The root's entry comes first and last. The last one has the SHA-256 of all bytes before it as the name of its link.
+//! Other programs ignore that field of a folder.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
@@ -10,6 +13,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Component, Path, PathBuf};
 
+use ring::digest::{Context, SHA256};
 use skiff_api::Millis;
 use tar::{Archive, Builder, EntryType, Header};
 
@@ -17,6 +21,10 @@ use super::tree::Entry;
 
 /// The user name of the root's entry. It says that the entry's time is that of the backup.
 const MARK: &str = "skiff-backup";
+/// The group name of the root's entry. It says that the archive ends with a checksum.
+const SUMMED: &str = "sha256";
+/// Bytes of a block. The content of each entry is filled up to whole blocks with zeros.
+const BLOCK: u64 = 512;
 /// Bytes of paths that are remembered for hard links. Further links are stored as files.
 const LINK_BYTES_MAX: usize = 16 << 20;
 /// Bytes between the contents of two files. The library keeps long names in memory.
@@ -31,9 +39,11 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
         header.set_metadata(&entry.meta);
         header
     };
-    let (root, mut archive) = (Entry::root(dir)?, Builder::new(to));
+    let sum = Context::new(&SHA256);
+    let (root, mut archive) = (Entry::root(dir)?, Builder::new(Summing { to, sum }));
     let mut header = header_of(&root);
     header.set_username(MARK)?;
+    header.set_groupname(SUMMED)?;
     header.set_mtime(now.0.unsigned_abs() / 1000);
     archive.append_data(&mut header, ".", io::empty())?;
     let (mut links, mut link_bytes) = (BTreeMap::new(), 0);
@@ -62,16 +72,23 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
             Ok(())
         }
     })?;
+    header.set_link_name_literal(hex::encode(archive.get_ref().sum.clone().finish()))?;
+    archive.append_data(&mut header, ".", io::empty())?;
     archive.into_inner()?.flush()
 }
 
 /// Fills an empty folder that no container has. Returns the time of the backup, if the archive tells it.
 pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> {
-    let left = &Cell::new(HEADERS_MAX);
-    let mut archive = Archive::new(Rationed { from, left });
+    let (left, sum) = (
+        &Cell::new(HEADERS_MAX),
+        &RefCell::new(Context::new(&SHA256)),
+    );
+    let mut archive = Archive::new(Metered { from, left, sum });
     archive.set_preserve_ownerships(true);
     archive.set_preserve_permissions(true);
     let (mut taken, mut is_empty) = (None, true);
+    // The checksum of the entries so far, while the archive's own is yet to come.
+    let mut unchecked: Option<Context> = None;
     for entry in archive.entries()? {
         let is_first = std::mem::take(&mut is_empty);
         let mut entry = entry.map_err(|error| match is_first {
@@ -79,33 +96,55 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
             false => error,
         })?;
         let kind = entry.header().entry_type();
-        let disk = rustix::fs::statvfs(dir)?;
-        if entry.size().saturating_add(RESERVE) > disk.f_bavail.saturating_mul(disk.f_frsize) {
-            let why = format!(
-                "no storage space for a file of {} bytes: {} MiB of the disk must stay free",
-                entry.size(),
-                RESERVE >> 20
-            );
-            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
-        }
+        check_space(dir, entry.size())?;
         if let Some(target) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
             inside(dir, &target)?;
         }
         left.set(u64::MAX);
-        if inside(dir, &entry.path()?)? == dir {
+        if inside(dir, &entry.path()?)? != dir {
+            if !(kind.is_character_special() || kind.is_block_special() || kind.is_fifo()) {
+                entry.unpack_in(dir)?;
+            }
+        } else if let Some(found) = unchecked.take() {
+            check_sum(entry.header(), found)?;
+        } else {
             taken = unpack_root(entry.header(), dir)?;
-        } else if !(kind.is_character_special() || kind.is_block_special() || kind.is_fifo()) {
-            entry.unpack_in(dir)?;
         }
         left.set(HEADERS_MAX);
+        if unchecked.is_some() || (is_first && entry.header().groupname() == Ok(Some(SUMMED))) {
+            // The library reads the zeros behind a content with the next entry.
+            let found = unchecked.insert(sum.borrow().clone());
+            found.update(&vec![0; (entry.size().wrapping_neg() % BLOCK) as usize]);
+        }
     }
     // The library takes a cut between two entries for the end. A whole archive has a second block of zeros.
     let mut rest = Vec::new();
     archive.into_inner().read_to_end(&mut rest)?;
-    if is_empty || rest.is_empty() || rest.iter().any(|byte| *byte != 0) {
+    if is_empty || unchecked.is_some() || rest.is_empty() || rest.iter().any(|byte| *byte != 0) {
         return Err(io::Error::other("the archive is cut off or damaged"));
     }
     Ok(taken)
+}
+
+fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
+    let disk = rustix::fs::statvfs(dir)?;
+    if bytes.saturating_add(RESERVE) <= disk.f_bavail.saturating_mul(disk.f_frsize) {
+        return Ok(());
+    }
+    let why = format!(
+        "no storage space for a file of {bytes} bytes: {} MiB of the disk must stay free",
+        RESERVE >> 20
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, why))
+}
+
+fn check_sum(last: &Header, found: Context) -> io::Result<()> {
+    if last.link_name_bytes().as_deref() == Some(hex::encode(found.finish()).as_bytes()) {
+        return Ok(());
+    }
+    Err(io::Error::other(
+        "the archive is damaged: its checksum does not match; to restore it all the same, unpack it with tar and pack it anew",
+    ))
 }
 
 fn unpack_root(header: &Header, dir: &Path) -> io::Result<Option<Millis>> {
@@ -135,15 +174,37 @@ fn inside(dir: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(place)
 }
 
-/// A reader that fails after `left` bytes.
-struct Rationed<'a, R> {
-    from: R,
-    left: &'a Cell<u64>,
+/// A writer that keeps the checksum of what it has written.
+struct Summing<W> {
+    to: W,
+    sum: Context,
 }
 
-impl<R: Read> Read for Rationed<'_, R> {
+impl<W: Write> Write for Summing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = self.to.write(bytes)?;
+        self.sum.update(bytes.get(..length).unwrap_or_default());
+        Ok(length)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
+/// A reader that keeps the checksum of what it has read, and fails after `left` bytes.
+struct Metered<'a, R> {
+    from: R,
+    left: &'a Cell<u64>,
+    sum: &'a RefCell<Context>,
+}
+
+impl<R: Read> Read for Metered<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.from.read(buffer)?;
+        self.sum
+            .borrow_mut()
+            .update(buffer.get(..length).unwrap_or_default());
         let left = self.left.get().checked_sub(length as u64);
         self.left.set(left.ok_or_else(|| {
             io::Error::other("the archive is damaged, or its headers are too long")

@@ -48,6 +48,47 @@ fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
 }
 
 #[test]
+fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
+    let ((_dir, managed), mut archive) = (node(), Vec::new());
+    managed.export("a", Millis(7000), &mut archive).unwrap();
+    let content = archive
+        .chunks(512)
+        .position(|block| block.starts_with(b"data"));
+    let mut changed = archive.clone();
+    changed[content.unwrap() * 512] ^= 1;
+    let error = managed.import("b", &*changed).unwrap_err().to_string();
+    assert!(error.contains("does not match"), "{error}");
+    assert!(managed.existing("b").is_err());
+    // Three blocks end an archive: the checksum, and two of zeros.
+    let end = archive.len() - 3 * 512;
+    archive[end..].fill(0);
+    assert!(managed.import("b", &*archive).is_err());
+}
+
+#[test]
+fn tar_reads_a_backup_and_what_it_packs_is_restored() {
+    let (dir, managed) = node();
+    let (file, unpacked) = (dir.path().join("a.tar"), dir.path().join("unpacked"));
+    managed
+        .export("a", Millis(7000), fs::File::create(&file).unwrap())
+        .unwrap();
+    fs::create_dir(&unpacked).unwrap();
+    for words in [&["xf", "../a.tar"][..], &["cf", "../a.tar", "."]] {
+        let tar = std::process::Command::new("tar")
+            .args(words)
+            .current_dir(&unpacked)
+            .output()
+            .unwrap();
+        assert!(tar.status.success() && tar.stderr.is_empty(), "{tar:?}");
+    }
+    assert_eq!(
+        managed.import("b", fs::File::open(file).unwrap()).unwrap(),
+        None
+    );
+    assert_eq!(fs::read(managed.dir("b").join("d/file")).unwrap(), b"data");
+}
+
+#[test]
 fn no_archive_reaches_out_of_its_volume() {
     let cases: [&[_]; 7] = [
         &[(Regular, "../../secret", "")],
