@@ -21,7 +21,6 @@ use crate::members::roster::Roster;
 use crate::members::urls;
 use crate::network::applied::Applied;
 use crate::peers::{self, Peers};
-use crate::pki::Pki;
 use crate::token::Usage;
 use crate::upkeep::Upkeep;
 
@@ -78,13 +77,13 @@ impl Server {
         let url = format!("https://{}", local_name(address));
         let (record, me) = place::find_place(&config, address).await?;
         let (roster, names) = (Roster::new(&record), place::names(&config, address));
-        let pki = Arc::new(Pki::open(dir, &names)?.with_node_life(config.node_life));
+        let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
         let tls = listener::tls_config(&pki)?;
         let dialling = Arc::new(peers::tls_config(&pki)?);
         let from_home = place::kubeconfig_url(&config, address, &url).await;
         let kubeconfig = pki.write_admin_kubeconfig(dir, &from_home, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
-        let (store, hub) = opening::open_store(&config, &record, &roster, &peers).await?;
+        let (store, hub) = opening::open_store(unopened, &roster, &peers).await?;
         if store.is_leader() {
             bootstrap::ensure(&store, dir, &pki, &me, &network).await?;
         }

@@ -154,8 +154,21 @@ impl Store {
     ///
     /// # Errors
     /// [`OpenError`], worded for whoever runs the server.
-    pub fn open(config: StoreConfig, on_applied: OnApplied) -> Result<Self, OpenError> {
-        open::open(config, on_applied).map(|inner| Self {
+    pub fn open(mut config: StoreConfig, on_applied: OnApplied) -> Result<Self, OpenError> {
+        let stopped = open::read(&mut config)?;
+        Self::resume(config, stopped, on_applied)
+    }
+
+    /// The second half of [`Store::open`], behind [`open::read`].
+    ///
+    /// # Errors
+    /// As for [`Store::open`].
+    pub fn resume(
+        config: StoreConfig,
+        stopped: open::Stopped,
+        on_applied: OnApplied,
+    ) -> Result<Self, OpenError> {
+        open::resume(config, stopped, on_applied).map(|inner| Self {
             inner: Arc::new(inner),
         })
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use rcgen::{KeyPair, PublicKeyData as _};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use skiff_store::private::{FileError, write_secret};
+use skiff_store::private::{FileError, sync_dir, write_secret};
 
 use super::PkiError;
 
@@ -29,7 +29,10 @@ pub(super) fn load_or_make_ca(
             missing: missing.unwrap_or_default(),
         });
     }
-    make_pair(dir, "ca", make)
+    let pair = make_pair(dir, "ca", make)?;
+    // Nothing that it signs may outlast it in a power cut.
+    sync_dir(dir)?;
+    Ok(pair)
 }
 
 /// Loads `NAME.crt` and `NAME.key`, or makes both if they are missing, not `usable`, or of two

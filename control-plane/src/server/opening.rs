@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_engine::State;
+use skiff_store::open::{self, Stopped};
 use skiff_store::private;
 use skiff_store::watch::WatchHub;
 use skiff_store::{News, OpenError, Store, StoreConfig};
@@ -16,24 +17,43 @@ use super::{ServerConfig, ServerError};
 use crate::members::record::Record;
 use crate::members::roster::Roster;
 use crate::peers::Peers;
+use crate::pki::{Pki, ServerNames};
 use crate::recovery;
 
 /// Recent changes kept for watches, in bytes of objects.
 const HISTORY_BYTES: usize = 64 << 20;
 
-/// Opens the store as the member that this server is; what it applies reaches the watches and the
-/// roster.
-pub(super) async fn open_store(
+/// A store that was read and does not run yet.
+pub(super) type Unopened = (StoreConfig, Stopped);
+
+/// Reads or makes the store's files on another thread, while this one does so with the certificates. A first start
+/// spends most of its time on these two.
+pub(super) async fn read_files(
     server: &ServerConfig,
     record: &Record,
+    names: &ServerNames,
+) -> Result<(Arc<Pki>, Unopened), ServerError> {
+    let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
+    let (member, founders) = (record.id, record.founders.clone());
+    let reading = tokio::task::spawn_blocking(move || {
+        let mut config = StoreConfig {
+            founders,
+            ..StoreConfig::of_server(&dir, member, key.as_deref())?
+        };
+        open::read(&mut config).map(|stopped| (config, stopped))
+    });
+    let pki = Pki::open(&server.data_dir, names);
+    let store = reading.await.map_err(|_| ServerError::StoreThread)?;
+    Ok((Arc::new(pki?.with_node_life(server.node_life)), store?))
+}
+
+/// Starts the store. What it applies reaches the watches and the roster.
+pub(super) async fn open_store(
+    (mut config, stopped): Unopened,
     roster: &Roster,
     peers: &Peers,
 ) -> Result<(Store, WatchHub), ServerError> {
-    let config = StoreConfig {
-        founders: record.founders.clone(),
-        outbound: Arc::new(peers.clone()),
-        ..StoreConfig::of_server(&server.data_dir, record.id, server.storage_key.as_deref())?
-    };
+    config.outbound = Arc::new(peers.clone());
     let roster = roster.clone();
     let opening = tokio::task::spawn_blocking(move || {
         let hub = WatchHub::new(Revision(0), HISTORY_BYTES);
@@ -42,7 +62,7 @@ pub(super) async fn open_store(
             roster.take(state, news);
             publisher.take(state, news);
         });
-        let store = Store::open(config, on_applied)?;
+        let store = Store::resume(config, stopped, on_applied)?;
         hub.begin_at(store.state().revision());
         Ok::<_, OpenError>((store, hub))
     });

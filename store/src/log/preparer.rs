@@ -10,6 +10,9 @@ use super::is_no_space;
 /// How long to wait after a failure: a full disk is not made emptier by asking more often.
 const RETRY: Duration = Duration::from_millis(500);
 
+/// The thread begins so long after a start. The start's own syncs would wait behind its zeros.
+const HEAD_START: Duration = Duration::from_millis(30);
+
 /// Makes, recycles and removes segments in the background.
 #[derive(Debug)]
 pub struct Preparer {
@@ -65,6 +68,7 @@ pub(crate) fn prepare(view: &LogView, changed: &impl Fn()) -> bool {
 
 fn run(view: &LogView, changed: &impl Fn()) {
     let pool = view.pool();
+    pool.pause(HEAD_START);
     while pool.wait_for_work() {
         if !prepare(view, changed) && !pool.pause(RETRY) {
             return;

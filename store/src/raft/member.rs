@@ -17,7 +17,7 @@ use super::{
 };
 use crate::log::{self, LogView};
 use crate::snapshot::StateAt;
-use crate::store::open::recover;
+use crate::store::open::{connect, read};
 use crate::store::{
     ChangeError, MemberChange, OnApplied, OpenError, ProposeError, Reply, StoreConfig,
     TransferError, propose,
@@ -90,11 +90,12 @@ impl Member {
     /// # Errors
     /// [`OpenError`].
     pub fn open(
-        config: StoreConfig,
+        mut config: StoreConfig,
         on_applied: OnApplied,
         now: Instant,
     ) -> Result<Self, OpenError> {
-        let (parts, _alone) = recover(config, on_applied)?;
+        let stopped = read(&mut config)?;
+        let parts = connect(config, stopped, on_applied)?;
         Ok(Self {
             shared: parts.driver.shared.clone(),
             inbox: parts.driver.inbox.clone(),

@@ -26,26 +26,17 @@ const SCAN_BYTES: u64 = 4 << 20;
 /// Tasks that wait for the keeper; one more state would only be older when its turn comes.
 const TASKS_QUEUED: usize = 1;
 
-pub(super) fn open(config: StoreConfig, on_applied: OnApplied) -> Result<Inner, OpenError> {
-    let (parts, alone) = recover(config, on_applied)?;
-    let inner = start(parts)?;
+pub(super) fn resume(
+    config: StoreConfig,
+    stopped: Stopped,
+    on_applied: OnApplied,
+) -> Result<Inner, OpenError> {
+    let alone = stopped.alone;
+    let inner = start(connect(config, stopped, on_applied)?)?;
     if alone && !inner.shared.wait_until_leading(READY_LIMIT) {
         return Err(OpenError::NotReady);
     }
     Ok(inner)
-}
-
-/// Reads what the directory holds and connects the parts of a store; whether the group has this
-/// member only.
-pub(crate) fn recover(
-    mut config: StoreConfig,
-    on_applied: OnApplied,
-) -> Result<(Parts, bool), OpenError> {
-    let stopped = read(&mut config)?;
-    let alone = stopped.alone;
-    let mut parts = connect(config, stopped, on_applied)?;
-    parts.applier.renew_if_due();
-    Ok((parts, alone))
 }
 
 /// What the directory of a stopped member holds.
@@ -250,7 +241,8 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
     Ok(inner)
 }
 
-fn connect(
+/// Connects the parts of a store with what its directory holds.
+pub(crate) fn connect(
     config: StoreConfig,
     stopped: Stopped,
     on_applied: OnApplied,
@@ -275,7 +267,7 @@ fn connect(
         newest: stopped.newest,
         kept: kept.clone(),
     };
-    let applier = Applier {
+    let mut applier = Applier {
         at: stopped.at,
         decided,
         shared: shared.clone(),
@@ -288,6 +280,7 @@ fn connect(
         on_applied,
         fatal: fatal.clone(),
     };
+    applier.renew_if_due();
     let writer = Writer {
         log: stopped.log,
         jobs,
@@ -296,19 +289,18 @@ fn connect(
         fatal: fatal.clone(),
         unfinished: Unfinished::default(),
     };
-    let driver = Driver {
-        node,
-        view: view.clone(),
-        inbox,
-        shared,
-        outbound: config.outbound,
-        writer: writer_jobs,
-        applier: applier_entries,
-        fatal,
-        life: config.elections.map_or_else(rand::random, |seed| seed.0),
-    };
     Ok(Parts {
-        driver,
+        driver: Driver {
+            node,
+            view: view.clone(),
+            inbox,
+            shared,
+            outbound: config.outbound,
+            writer: writer_jobs,
+            applier: applier_entries,
+            fatal,
+            life: config.elections.map_or_else(rand::random, |seed| seed.0),
+        },
         applier,
         keeper: keeper_part,
         writer,
