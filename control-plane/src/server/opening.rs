@@ -26,13 +26,17 @@ const HISTORY_BYTES: usize = 64 << 20;
 /// A store that was read and does not run yet.
 pub(super) type Unopened = (StoreConfig, Stopped);
 
-/// Reads or makes the store's files on another thread, while this one does so with the certificates. A first start
-/// spends most of its time on these two.
+/// Reads or makes the store's files and the certificates. A first start spends most of its time on these two, and
+/// makes them side by side.
 pub(super) async fn read_files(
     server: &ServerConfig,
     record: &Record,
     names: &ServerNames,
 ) -> Result<(Arc<Pki>, Unopened), ServerError> {
+    let open_pki = || Pki::open(&server.data_dir, names);
+    // A log makes its server a founder for good. Certificates that are there already must prove usable before that.
+    let found = server.data_dir.join("pki").exists().then(open_pki);
+    let found = found.transpose()?;
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
     let (member, founders) = (record.id, record.founders.clone());
     let reading = tokio::task::spawn_blocking(move || {
@@ -42,7 +46,7 @@ pub(super) async fn read_files(
         };
         open::read(&mut config).map(|stopped| (config, stopped))
     });
-    let pki = Pki::open(&server.data_dir, names);
+    let pki = found.map_or_else(open_pki, Ok);
     let store = reading.await.map_err(|_| ServerError::StoreThread)?;
     Ok((Arc::new(pki?.with_node_life(server.node_life)), store?))
 }
@@ -146,6 +150,20 @@ mod tests {
         for path in found {
             let mode = fs::metadata(&path).unwrap().permissions().mode();
             assert_eq!(mode & 0o077, 0, "{}", path.display());
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_start_with_unusable_certificates_founds_no_cluster() {
+        for files in [&["server.crt"][..], &["ca.crt", "ca.key"]] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::create_dir(dir.path().join("pki")).unwrap();
+            for file in files {
+                fs::write(dir.path().join("pki").join(file), "").unwrap();
+            }
+            let config = ServerConfig::new(dir.path().into(), "127.0.0.1:0".parse().unwrap());
+            assert!(Server::start(config).await.is_err(), "{files:?}");
+            assert!(!dir.path().join("db").exists(), "{files:?}");
         }
     }
 }
