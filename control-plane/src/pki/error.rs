@@ -42,7 +42,7 @@ pub enum PkiError {
     )]
     Left,
     /// A PEM file holds no certificate.
-    #[error("{path} holds no certificate; remove the pki directory to make a new one")]
+    #[error("{path} holds no certificate: put the file back from a backup or from another server")]
     NoCertificate {
         /// The file.
         path: PathBuf,
