@@ -143,7 +143,7 @@ fn check_sum(last: &Header, found: Context) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(
-        "the archive is damaged: its checksum does not match; to restore it all the same, unpack it with tar and pack it anew",
+        "the archive is damaged: its checksum does not match; try again, or from another backup",
     ))
 }
 
