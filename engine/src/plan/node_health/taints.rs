@@ -76,9 +76,12 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
             (UNREACHABLE, there.collect())
         }
     };
-    let may_have_lost_pods = has(UNREACHABLE, Effect::NoExecute)
-        || added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_PATIENCE) <= now);
-    if health == Health::Ready && may_have_lost_pods {
+    // A silence need not end in `Ready`: an agent that has just started is not ready for a moment.
+    let silence_ends =
+        has(UNREACHABLE, Effect::NoExecute) && !matches!(health, Health::Silent | Health::Back);
+    let stranding_ends = health == Health::Ready
+        && added(node, NOT_READY).is_some_and(|since| since.after(STRANDED_PATIENCE) <= now);
+    if silence_ends || stranding_ends {
         node.annotate(WELL_SINCE, Some(&now.rfc3339()));
     }
     let mut wanted: Vec<(&str, Effect)> = effects.iter().map(|effect| (key, *effect)).collect();
@@ -124,4 +127,33 @@ fn own(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
 
 fn is(taint: &Value, key: &str, effect: Effect) -> bool {
     taint["key"] == key && taint["effect"] == effect.word()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::plan::world::World;
+
+    #[test]
+    fn a_node_has_to_settle_after_a_silence_and_not_after_a_restart() {
+        use Health::{Away, Back, Ready, Silent, Unready};
+        let away = Away(Millis(i64::MAX));
+        let cases: [(&[Health], bool); 6] = [
+            (&[Silent, Ready], true),
+            (&[Silent, Back, Ready], true),
+            (&[Silent, Back, Unready, Ready], true),
+            (&[Silent, away, Ready], true),
+            (&[Unready, Ready], false),
+            (&[away, Unready, Ready], false),
+        ];
+        for (course, has_to_settle) in cases {
+            let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}});
+            let mut node = Draft::of(&World::new(1).put(node));
+            for health in course {
+                set(&mut node, *health, Millis(1_000_000));
+            }
+            let since = &node.value["metadata"]["annotations"][WELL_SINCE];
+            assert_eq!(since.is_string(), has_to_settle, "{course:?}");
+        }
+    }
 }
