@@ -20,6 +20,14 @@ use crate::memory::{Condemned, Verdict};
 use crate::pod::{DesiredPod, seconds};
 use board::Board;
 
+/// The pauses after the first failures of a new container's readiness probe. Most programs listen a moment after their
+/// start, and shall not wait a whole period for it. Kubernetes, too, probes what is not ready out of turn.
+const FIRST_PAUSES: [Duration; 3] = [
+    Duration::from_millis(100),
+    Duration::from_millis(200),
+    Duration::from_millis(400),
+];
+
 /// What a probe is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
@@ -89,16 +97,17 @@ impl Prober {
     async fn run(self, known: Verdict) {
         self.board.set(&self.target.id, known.clone());
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
-            self.watch(Purpose::Startup, probe).await;
+            self.watch(Purpose::Startup, probe, &[]).await;
         }
         let liveness = async {
             if let Some(probe) = &self.container.liveness_probe {
-                self.watch(Purpose::Liveness, probe).await;
+                self.watch(Purpose::Liveness, probe, &[]).await;
             }
         };
         let readiness = async {
             match &self.container.readiness_probe {
-                Some(probe) => self.watch(Purpose::Readiness, probe).await,
+                Some(probe) if known.ready => self.watch(Purpose::Readiness, probe, &[]).await,
+                Some(probe) => self.watch(Purpose::Readiness, probe, &FIRST_PAUSES).await,
                 None => self
                     .board
                     .change(&self.target.id, |verdict| verdict.ready = true),
@@ -107,8 +116,9 @@ impl Prober {
         tokio::join!(liveness, readiness);
     }
 
-    /// Runs one probe; a startup probe until it has succeeded, the others without end.
-    async fn watch(&self, purpose: Purpose, probe: &Probe) {
+    /// Runs one probe; a startup probe until it has succeeded, the others without end. Until the first success,
+    /// `pauses` take the place of the period.
+    async fn watch(&self, purpose: Purpose, probe: &Probe, mut pauses: &[Duration]) {
         let plan = Plan::read(probe, &self.container);
         let age = self.age + self.made.elapsed();
         tokio::time::sleep(plan.initial_delay.saturating_sub(age)).await;
@@ -128,6 +138,11 @@ impl Prober {
                 Ok(Answer::Doubtful(why)) => Some(("ProbeWarning", format!("warning: {why}"))),
                 Err(HandlerError::Failed(why)) => Some(("Unhealthy", format!("failed: {why}"))),
             };
+            if result.is_ok() {
+                pauses = &[];
+            } else if let Some(pause) = pauses.split_off_first() {
+                pace.reset_after(*pause);
+            }
             if let Some((reason, what)) = news {
                 let message = format!("{} probe {what}", purpose.word());
                 let whose = (&*self.pod, self.container.name.as_str());

@@ -65,6 +65,35 @@ async fn a_sleep_before_the_stop_lasts_no_longer_than_the_grace() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_readiness_is_probed_sooner_and_only_until_its_first_success() {
+    let answer = |code| ExecOutcome::Exited {
+        code,
+        output: "".into(),
+    };
+    // The first answer, and the probes within a period; all later ones fail.
+    let cases = [
+        ("readinessProbe", 1, 4),
+        ("readinessProbe", 0, 1),
+        ("livenessProbe", 1, 1),
+        ("startupProbe", 1, 1),
+    ];
+    for (field, first, expected) in cases {
+        let rig = Rig::new(Images::All);
+        let probes = || rig.sim.calls(Step::Exec);
+        rig.sim.answer_exec("a", answer(first));
+        let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 10});
+        let container = json!({"name": "a", "image": "shop:1", field: probe});
+        rig.apply(pod("web", json!([container])));
+        rig.until("the first probe", || probes() > 0).await;
+        rig.sim.answer_exec("a", answer(1));
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(probes(), expected, "{field}, {first}");
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(probes(), expected + 1, "{field}, {first}");
+    }
+}
+
 #[tokio::test]
 async fn a_redirect_that_is_not_followed_is_a_success_with_a_warning() {
     let (server, _task) = crate::fake::server(|_| (302, "moved".into())).await;
