@@ -263,12 +263,12 @@ impl Cluster {
             .unwrap_or_else(|| panic!("no agent is called {name}"))
     }
 
-    /// Waits until so many nodes are Ready.
+    /// Waits until so many nodes are Ready, and the scheduler knows it.
     pub fn wait_for_nodes(&self, count: usize) {
         wait::until(&format!("{count} nodes are Ready"), UP_MAX, || {
             let nodes = self.api().get("/api/v1/nodes");
             let ready = items(&nodes)
-                .filter(|node| condition(node, "Ready") == "True")
+                .filter(|node| condition(node, "Ready") == "True" && !is_held_back(node))
                 .count();
             if ready == count {
                 Ok(())
@@ -483,4 +483,10 @@ fn unique_prefix() -> String {
         .duration_since(SystemTime::UNIX_EPOCH)
         .unwrap_or_default();
     format!("t{}-{:x}", std::process::id(), now.subsec_nanos() >> 8)
+}
+
+/// Whether a node still has the taint of one that is not ready. It goes a moment after the condition has changed.
+fn is_held_back(node: &Value) -> bool {
+    let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
+    taints.any(|taint| taint["key"] == "node.kubernetes.io/not-ready")
 }

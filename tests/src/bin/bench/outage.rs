@@ -20,13 +20,17 @@ pub(crate) fn rows(outages: u32) -> Vec<Row> {
     let mut whole = Vec::new();
     let mut failing: BTreeMap<String, Vec<f64>> = BTreeMap::new();
     for number in 1..=outages {
+        let replicas = town.replicas_at_stake();
+        assert!(replicas > 0, "the node that is to be lost has no replica");
         let load = town.load();
         wait::pause(CALM);
         let (lost, began) = (SystemTime::now(), Instant::now());
         let silence = town.lose_a_node();
         town.wait_until_served_elsewhere();
         let seconds = began.elapsed().as_secs_f64();
-        eprintln!("outage {number}: all replicas serve after {seconds:.2} s");
+        eprintln!(
+            "outage {number}, of {replicas} replica(s): all replicas serve after {seconds:.2} s"
+        );
         whole.push(seconds);
         wait::pause(CALM);
         let lost_ms = lost

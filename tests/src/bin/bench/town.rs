@@ -193,6 +193,13 @@ impl Town {
         silence
     }
 
+    /// How many replicas the loss of a node takes away.
+    pub(crate) fn replicas_at_stake(&self) -> usize {
+        let (last, pods) = (self.last(), self.pods());
+        let there = pods.iter().filter(|pod| pod["spec"]["nodeName"] == *last);
+        there.count()
+    }
+
     /// Waits until as many replicas as are wanted serve on the nodes that are left.
     pub(crate) fn wait_until_served_elsewhere(&self) {
         let lost = self.last();
