@@ -71,14 +71,7 @@ fn runners(skipped: &BTreeMap<&str, String>, args: &[String]) -> Vec<Command> {
         if shell::on_ci() {
             nextest.args(["--profile", "ci"]);
         }
-        if !skipped.is_empty() {
-            let binaries: Vec<_> = skipped
-                .keys()
-                .map(|name| format!("binary({name})"))
-                .collect();
-            nextest.args(["--filterset", &format!("not ({})", binaries.join(" or "))]);
-        }
-        nextest.args(args);
+        nextest.args(without(skipped, args));
         return vec![nextest];
     }
     let mut units = cargo(["test", "--quiet", "--workspace", "--exclude", "skiff-tests"]);
@@ -97,4 +90,47 @@ fn runners(skipped: &BTreeMap<&str, String>, args: &[String]) -> Vec<Command> {
     // One test at a time: those that drive Docker share its cores.
     suites.args(args).args(["--", "--test-threads", "1"]);
     vec![units, suites]
+}
+
+/// The words for nextest, which then leaves out the skipped suites. It runs what any of its filtersets matches, so each
+/// one has to leave them out.
+fn without(skipped: &BTreeMap<&str, String>, args: &[String]) -> Vec<String> {
+    let mut args = args.to_vec();
+    if skipped.is_empty() {
+        return args;
+    }
+    let is_flag = |word: &str| matches!(word, "-E" | "--filterset");
+    if !args.iter().any(|word| is_flag(word)) {
+        args.splice(..0, ["-E", "all()"].map(str::to_owned));
+    }
+    let mut is_filterset = false;
+    for word in &mut args {
+        if std::mem::replace(&mut is_filterset, is_flag(word)) {
+            let binaries = skipped.keys().map(|name| format!("binary({name})"));
+            let binaries = binaries.collect::<Vec<_>>().join(" or ");
+            *word = format!("({word}) and not ({binaries})");
+        }
+    }
+    args
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_skipped_suite_widens_no_choice_of_tests() {
+        let skipped = BTreeMap::from([("a", String::new())]);
+        for (line, expected) in [
+            ("name", "-E (all()) and not (binary(a)) name"),
+            (
+                "-E binary(b) name",
+                "-E (binary(b)) and not (binary(a)) name",
+            ),
+        ] {
+            let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            assert_eq!(without(&skipped, &args).join(" "), expected);
+            assert_eq!(without(&BTreeMap::new(), &args), args);
+        }
+    }
 }
