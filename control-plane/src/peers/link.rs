@@ -27,7 +27,7 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 /// …up to this: a server that comes back is found within a second.
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 /// A connection that held so long was a good one: the waits begin anew.
-const STEADY: Duration = Duration::from_secs(2);
+pub(super) const STEADY: Duration = Duration::from_secs(2);
 /// A server that joined just now may be turned away until everybody knows it; after so many times
 /// in a row it is no accident.
 const REFUSALS: u32 = 5;

@@ -3,11 +3,14 @@
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+
+use crate::peers::link::STEADY;
 
 /// Passes bytes to a server.
 pub(super) struct Gate {
@@ -21,6 +24,8 @@ struct Inner {
     /// `None` while it is shut.
     target: Mutex<Option<SocketAddr>>,
     open: Mutex<Vec<AbortOnDropHandle<()>>>,
+    /// When somebody last dialled.
+    dialled: Mutex<Instant>,
     passed: AtomicU64,
     cut_at: AtomicU64,
     cuts: AtomicU64,
@@ -34,6 +39,7 @@ impl Gate {
         let inner = Arc::new(Inner {
             target: Mutex::new(Some(target)),
             open: Mutex::default(),
+            dialled: Mutex::new(Instant::now()),
             passed: AtomicU64::new(0),
             cut_at: AtomicU64::new(u64::MAX),
             cuts: AtomicU64::new(0),
@@ -43,6 +49,7 @@ impl Gate {
             let inner = inner.clone();
             async move {
                 while let Ok((stream, _)) = listener.accept().await {
+                    *inner.dialled.lock().unwrap() = Instant::now();
                     let target = *inner.target.lock().unwrap();
                     if let Some(target) = target {
                         let passing = tokio::spawn(pass(inner.clone(), stream, target));
@@ -60,6 +67,11 @@ impl Gate {
             inner,
             _accepting: AbortOnDropHandle::new(accepting),
         }
+    }
+
+    /// Whether its connections have lasted so long that they are dialled again at once.
+    pub(super) fn is_steady(&self) -> bool {
+        self.inner.dialled.lock().unwrap().elapsed() >= STEADY
     }
 
     /// Where it leads.

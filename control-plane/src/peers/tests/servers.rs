@@ -275,6 +275,9 @@ async fn broken_connections_heal_without_an_election() {
     first.propose(vec![namespace()]).await.unwrap();
     let term = first.status().term;
     for turn in 0..3 {
+        // Connections that break again and again are dialled ever later, and then later than an election begins.
+        let steady = || cluster.machines.iter().all(|one| one.gate.is_steady());
+        until("steady connections", steady).await;
         for machine in &cluster.machines {
             machine.gate.cut();
         }
