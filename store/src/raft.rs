@@ -119,7 +119,7 @@ pub struct FollowerStatus {
     pub member: u64,
     /// The last index that it is known to have.
     pub matched: u64,
-    /// Whether it was heard within the last election time-out.
+    /// Whether it was heard lately: within a quarter of a second for sure, within three quarters at most.
     pub active: bool,
     /// Whether it is being sent a snapshot.
     pub in_snapshot: bool,

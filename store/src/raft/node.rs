@@ -15,6 +15,7 @@ use crate::log::LogView;
 use crate::snapshot::StateAt;
 use crate::store::ProposeError;
 
+mod activity;
 mod members;
 mod pacing;
 mod pinned;
@@ -60,6 +61,8 @@ pub(crate) struct Node {
     voted: (u64, u64),
     /// The write that makes them durable, until it has.
     voting: Option<u64>,
+    /// The followers that answered before the last check of the quorum, for a short time after it.
+    heard_before: Vec<u64>,
     pinned: Option<pinned::Pinned>,
 }
 
@@ -108,6 +111,7 @@ impl Node {
             incoming: Vec::new(),
             voted,
             voting: None,
+            heard_before: Vec::new(),
             pinned: seed.map(pinned::Pinned::new),
         };
         node.pin();
@@ -115,7 +119,7 @@ impl Node {
     }
 
     pub(super) fn tick(&mut self) {
-        self.raw.tick();
+        self.tick_raft();
         if let Some(pinned) = &mut self.pinned {
             pinned.tick();
         }
@@ -315,7 +319,7 @@ impl Node {
             .extend(others.map(|(id, progress)| FollowerStatus {
                 member: *id,
                 matched: progress.matched,
-                active: progress.recent_active,
+                active: self.is_active(*id, progress),
                 in_snapshot: progress.state == raft::ProgressState::Snapshot,
             }));
         status.followers.sort_unstable_by_key(|one| one.member);

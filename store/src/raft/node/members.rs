@@ -88,7 +88,7 @@ impl Node {
         let raft = &self.raw.raft;
         let voters = raft.prs().conf().to_conf_state().voters;
         let others = raft.prs().iter().filter(move |(id, progress)| {
-            **id != raft.id && voters.contains(id) && progress.recent_active
+            **id != raft.id && voters.contains(id) && self.is_active(**id, progress)
         });
         others.map(|(id, progress)| (*id, progress.matched))
     }

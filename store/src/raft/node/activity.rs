@@ -1,0 +1,76 @@
+//! Which followers answer their leader.
+//!
+//! raft-rs forgets whom it has heard at each check of the quorum. Until the next heartbeat is answered, it takes all
+//! followers for silent. This file remembers them over that time.
+
+use raft::Progress;
+
+use super::{ELECTION_TICKS, Node};
+
+/// How long after a check the answers from before it still count: two heartbeats, and their way back.
+const GRACE_TICKS: usize = ELECTION_TICKS / 2;
+
+impl Node {
+    /// One step of raft's clock.
+    pub(super) fn tick_raft(&mut self) {
+        let raft = &self.raw.raft;
+        let is_check_due = raft.election_elapsed + 1 >= ELECTION_TICKS;
+        if self.leads().is_some() && is_check_due {
+            let heard = raft.prs().iter().filter(|(_, one)| one.recent_active);
+            self.heard_before = heard.map(|(id, _)| *id).collect();
+        }
+        self.raw.tick();
+        if self.leads().is_none() || self.raw.raft.election_elapsed >= GRACE_TICKS {
+            self.heard_before.clear();
+        }
+    }
+
+    /// Whether a follower was heard within the last election time-out and a half, at most.
+    pub(super) fn is_active(&self, id: u64, progress: &Progress) -> bool {
+        progress.recent_active || self.heard_before.contains(&id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::Arc;
+
+    use raft::eraftpb::{Message, MessageType};
+
+    use super::*;
+    use crate::disk::MemoryDisk;
+    use crate::log::{Base, Log};
+    use crate::raft::RaftStatus;
+    use crate::seal::StorageKey;
+
+    #[test]
+    fn a_check_of_the_quorum_makes_no_follower_silent() {
+        let base = Base {
+            index: 0,
+            term: 0,
+            conf_state: (vec![1, 2, 3], vec![]).into(),
+        };
+        let (disk, key) = (Arc::new(MemoryDisk::new(1)), StorageKey::simulated(1));
+        let log = Log::open(disk, Path::new("/log"), &base, key).unwrap();
+        let mut node = Node::new(1, log.view(), 0, None).unwrap();
+        node.raw.raft.become_candidate();
+        node.raw.raft.become_leader();
+        node.step(Message {
+            msg_type: MessageType::MsgHeartbeatResponse,
+            from: 3,
+            to: 1,
+            term: node.raw.raft.term,
+            ..Message::default()
+        });
+        let mut after = |ticks: usize| {
+            (0..ticks).for_each(|_| node.tick());
+            let mut status = RaftStatus::default();
+            node.fill_status(&mut status);
+            let active = status.followers.iter().filter(|one| one.active);
+            (active.map(|one| one.member).collect(), node.next_voter())
+        };
+        assert_eq!(after(ELECTION_TICKS), (vec![3], Some(3)));
+        assert_eq!(after(GRACE_TICKS), (vec![], None), "it has fallen silent");
+    }
+}
