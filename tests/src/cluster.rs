@@ -2,7 +2,6 @@
 //! one. Node names carry a prefix of the cluster's own, and by them everything is removed at the end.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -21,7 +20,7 @@ mod ground;
 mod resolvers;
 mod servers;
 
-pub use ground::free_range;
+pub use ground::{free_address, free_range};
 pub use servers::{Joined, members};
 
 /// A server on a loaded machine; the target of half a second is the benchmark's matter.
@@ -462,19 +461,6 @@ pub fn summary(pod: &Value) -> String {
             " (leaving)"
         },
     )
-}
-
-/// An address nobody listens on now.
-///
-/// # Panics
-/// If the machine has no free port.
-#[must_use]
-pub fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener
-        .local_addr()
-        .expect("the port's address")
-        .to_string()
 }
 
 /// A prefix that no other test uses: process and time.

@@ -8,7 +8,7 @@ use crate::docker::Engine;
 use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::skiff::run;
-use crate::wait;
+use crate::{claim, wait};
 
 const UP_MAX: Duration = Duration::from_secs(60);
 
@@ -62,7 +62,7 @@ impl Dockerd {
             .expect("a folder");
         if namespace.is_none() {
             let bridge = bridge();
-            let subnet = std::process::id() % 250;
+            let subnet = claim::first("subnet", claim::rotated(0..250));
             run(Command::new("ip").args(["link", "add", &bridge, "type", "bridge"])).ok();
             let address = format!("10.96.{subnet}.1/24");
             run(Command::new("ip").args(["addr", "add", &address, "dev", &bridge])).ok();

@@ -4,6 +4,7 @@
 
 use std::process::Command;
 
+use crate::claim;
 use crate::skiff::run;
 
 /// The hosts of one test.
@@ -11,7 +12,7 @@ pub struct Hosts {
     prefix: String,
     count: usize,
     /// The third part of their addresses, so that two tests never share any.
-    subnet: u8,
+    subnet: u16,
     /// From this one on they are on the second switch.
     far: usize,
 }
@@ -37,7 +38,7 @@ impl Hosts {
             // Names of links have at most 15 letters.
             prefix: format!("k{:x}", id & 0xff_ffff),
             count,
-            subnet: u8::try_from(id % 250).unwrap_or_default(),
+            subnet: claim::first("subnet", claim::rotated(0..250)),
             far,
         };
         hosts.build();

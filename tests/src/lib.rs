@@ -5,6 +5,7 @@ pub mod acme;
 pub mod api;
 pub mod backend;
 pub mod bucket;
+mod claim;
 pub mod clients;
 pub mod cluster;
 pub mod disk;

@@ -2,14 +2,18 @@
 //! nothing left of it at the end.
 
 use std::fs;
+use std::net::TcpListener;
+use std::ops::Range;
 use std::process::Command;
-use std::sync::atomic::{AtomicU8, Ordering};
 
+use crate::claim;
 use crate::skiff::run;
 
-/// Ranges that tests take: `10.FIRST.0.0/16` and the following.
-const FIRST: u8 = 128;
-const COUNT: u8 = 100;
+/// Tests take the ranges `10.N.0.0/16` with these numbers.
+const RANGES: Range<u16> = 128..228;
+
+/// Below the node ports, and below those that the kernel gives to whoever asks for any.
+const PORTS: Range<u16> = 20000..30000;
 
 /// The range for services; they are translated on the way out of each pod, so that several clusters
 /// may have the same.
@@ -21,15 +25,24 @@ pub(super) const SERVICES: &str = "10.43.0.0/16";
 /// If all of them are taken.
 #[must_use]
 pub fn free_range() -> String {
-    static TAKEN: AtomicU8 = AtomicU8::new(0);
     let routes = run(Command::new("ip").args(["-4", "route", "show", "table", "all"])).out;
-    let process = u8::try_from(std::process::id() % u32::from(COUNT)).unwrap_or_default();
-    // Processes begin at different places, and one process never takes the same place twice.
-    let mut candidates = std::iter::repeat_with(|| TAKEN.fetch_add(1, Ordering::Relaxed))
-        .take(usize::from(COUNT))
-        .map(|step| FIRST + process.wrapping_add(step) % COUNT);
-    let free = candidates.find(|second| !routes.contains(&format!("10.{second}.")));
-    format!("10.{}.0.0/16", free.expect("a range that nobody has"))
+    let free = claim::rotated(RANGES).filter(|second| !routes.contains(&format!("10.{second}.")));
+    format!("10.{}.0.0/16", claim::first("range", free))
+}
+
+/// An address at which nobody listens, and which no other test gets.
+///
+/// # Panics
+/// If the machine has no free port.
+#[must_use]
+pub fn free_address() -> String {
+    loop {
+        // Claimed first: to try a port takes it away from its owner for a moment.
+        let port = claim::first("port", claim::rotated(PORTS));
+        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
+            return format!("127.0.0.1:{port}");
+        }
+    }
 }
 
 /// Removes what the agents of a cluster have left in this process's network namespace, which serves

@@ -1,0 +1,43 @@
+//! What tests that run side by side must not share: subnets, ranges of addresses, ports.
+//!
+//! A claim is a socket in the abstract namespace (unix(7)). The kernel gives each name to one process, and takes it
+//! back when that ends, however it ends.
+
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixListener};
+
+/// The first of the candidates that nobody has claimed, this process included. It is ours until the process ends.
+///
+/// # Panics
+/// If all of them are taken.
+pub(crate) fn first<T: std::fmt::Display>(
+    kind: &str,
+    candidates: impl IntoIterator<Item = T>,
+) -> T {
+    let claim = |candidate: &T| {
+        let name = SocketAddr::from_abstract_name(format!("skiff-tests/{kind}/{candidate}"));
+        let socket = name.and_then(|name| UnixListener::bind_addr(&name));
+        socket.map(std::mem::forget).is_ok()
+    };
+    let found = candidates.into_iter().find(claim);
+    found.unwrap_or_else(|| panic!("no {kind} is free"))
+}
+
+/// All numbers of a range, from a place that depends on the process: a test does not get what the last one just had.
+pub(crate) fn rotated(range: std::ops::Range<u16>) -> impl Iterator<Item = u16> {
+    let (count, start) = (range.len(), std::process::id() as usize);
+    range.cycle().skip(start % count).take(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_given_out_twice() {
+        let kind = format!("number of {}", std::process::id());
+        let mut given = [(); 3].map(|()| first(&kind, rotated(5..8)));
+        given.sort_unstable();
+        assert_eq!(given, [5, 6, 7]);
+    }
+}
