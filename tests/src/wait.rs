@@ -2,8 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-/// Between two looks; a fact is seen at most this late.
+/// Between two looks, at least.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// Between two looks, at most.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// Between two looks where the moment itself is measured.
 const PAUSE_CLOSE: Duration = Duration::from_millis(2);
@@ -15,7 +18,7 @@ const PAUSE_CLOSE: Duration = Duration::from_millis(2);
 /// # Panics
 /// If the fact is not there within `limit`.
 pub fn until<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
-    look_each(PAUSE, fact, limit, look)
+    look_each(rest_after, fact, limit, look)
 }
 
 /// The same, looking all the time: for measurements.
@@ -23,17 +26,23 @@ pub fn until<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, Str
 /// # Panics
 /// If the fact is not there within `limit`.
 pub fn closely<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
-    look_each(PAUSE_CLOSE, fact, limit, look)
+    look_each(|_| PAUSE_CLOSE, fact, limit, look)
+}
+
+/// A look that starts kubectl takes long, and takes a processor from what is waited for. It gets a third of the time.
+fn rest_after(look: Duration) -> Duration {
+    (2 * look).clamp(PAUSE, PAUSE_MAX)
 }
 
 fn look_each<T>(
-    pace: Duration,
+    rest: fn(Duration) -> Duration,
     fact: &str,
     limit: Duration,
     mut look: impl FnMut() -> Result<T, String>,
 ) -> T {
     let began = Instant::now();
     loop {
+        let looked = Instant::now();
         let seen = match look() {
             Ok(found) => return found,
             Err(seen) => seen,
@@ -42,7 +51,7 @@ fn look_each<T>(
             began.elapsed() < limit,
             "{fact}: not within {limit:?}; last seen: {seen}"
         );
-        pause(pace);
+        pause(rest(looked.elapsed()));
     }
 }
 
