@@ -9,7 +9,7 @@
 //! | [`network`], [`message`] | what goes from whom to whom |
 //! | [`server`], [`agent`], [`client`], [`follow`], [`workload`], [`operator`] | who takes part |
 //! | [`invariants`], [`history`], [`linear`] | what must hold |
-//! | [`trace`], [`seeds`] | what people read, and seeds that found something |
+//! | [`trace`] | what people read |
 //!
 //! What it leaves out: TLS and HTTP, identities, probes, the data of volumes, and the threads themselves.
 
@@ -28,7 +28,6 @@ pub mod network;
 pub mod operator;
 pub mod options;
 pub mod rng;
-pub mod seeds;
 pub mod server;
 pub mod time;
 pub mod trace;

@@ -196,6 +196,10 @@ pub(crate) const SUITES: &[Suite] = &[
         needs: &[Need::Skiff, Need::Mounts],
     },
     Suite {
+        name: "simulation",
+        needs: &[Need::Skiff],
+    },
+    Suite {
         name: "doors",
         needs: &[Need::Skiff],
     },

@@ -1,0 +1,109 @@
+//! The simulator's net has no holes: each mistake that servers, agents or clients could make is noticed within two
+//! hundred seeds, by a sentence that it violates. Seeds that once found something find nothing any more.
+//! The release binary does it, since a development build takes ten times as long.
+
+use std::process::Command;
+
+use skiff_tests::skiff::{Said, binary, root, run};
+
+// The sentences of `sim/src/invariants/`, by words that only they have.
+const ACKNOWLEDGED: &str = "no acknowledged write is lost";
+const AGREEMENT: &str = "all servers have the same state";
+const ALIVE: &str = "a server does not stop by itself";
+const HEALED: &str = "the cluster is what is desired";
+const LEADERS: &str = "one leader per term";
+const LINEARIZABLE: &str = "is linearizable";
+const WATCHES: &str = "a watch shows every change once";
+
+/// `skiff sim` with a small cluster, for a short time.
+fn simulate(line: &str) -> Said {
+    let mut command = Command::new(binary());
+    command.args(["sim", "--nodes", "5", "--seconds", "60"]);
+    run(command.args(line.split_whitespace()))
+}
+
+/// Makes a mistake in one seed after the other until it is noticed.
+fn is_noticed(mistake: &str, flags: &str, by: &[&str]) {
+    let said = simulate(&format!("--seeds 1..201 --mistake {mistake} {flags}"));
+    let sentence = said.out.lines().find(|line| line.starts_with("violated: "));
+    let sentence = sentence.unwrap_or_else(|| panic!("{mistake} was not noticed: {said:?}"));
+    let is_expected = by.iter().any(|words| sentence.contains(words));
+    assert!(is_expected, "{mistake} was noticed otherwise: {}", said.out);
+    assert_eq!(said.code, 2, "{mistake}");
+    // Without the mistake the same seed finds nothing.
+    let (_, replay) = said.out.split_once("replay: skiff ").expect("a replay");
+    let (replay, _) = replay.split_once(" (with").expect("the mistake");
+    run(Command::new(binary()).args(replay.split(' '))).ok();
+}
+
+#[test]
+fn what_is_acknowledged_must_be_durable_and_the_same_everywhere() {
+    is_noticed(
+        "AcknowledgeBeforeSync",
+        "",
+        &[ALIVE, AGREEMENT, ACKNOWLEDGED],
+    );
+    // The log notices that a frame is missing before the vote is given twice.
+    is_noticed("ForgetVote", "--faults crash,torn-write", &[ALIVE, LEADERS]);
+    is_noticed("ForgetDisk", "", &[ALIVE, AGREEMENT, LEADERS, ACKNOWLEDGED]);
+    // Agents believe what they are told as well.
+    is_noticed(
+        "AcknowledgeBeforeCommit",
+        "",
+        &[ACKNOWLEDGED, LINEARIZABLE, HEALED],
+    );
+    is_noticed("SkipEntry", "", &[AGREEMENT, "the resourceVersion grows"]);
+}
+
+#[test]
+fn clients_must_be_told_the_truth() {
+    is_noticed(
+        "CallUnknownFailed",
+        "--faults partition,transfer",
+        &[LINEARIZABLE],
+    );
+    is_noticed("StaleRead", "", &[LINEARIZABLE, WATCHES]);
+    // An agent was told that its pod is gone, and never asked again.
+    is_noticed("RefuseUnsure", "--faults pause", &[HEALED, ACKNOWLEDGED]);
+    is_noticed("DropWatchEvent", "", &[WATCHES]);
+    is_noticed("ResumeFromNow", "", &[WATCHES]);
+}
+
+#[test]
+fn pods_must_be_placed_once_and_left_alone() {
+    is_noticed("BindUnguarded", "", &["bound to one node only"]);
+    is_noticed("ForgetTolerations", "", &["a silence that ended in time"]);
+    is_noticed("ForgetWakeUp", "", &[HEALED]);
+}
+
+#[test]
+fn workloads_must_keep_their_promises() {
+    for (mistake, faults, by) in [
+        ("IgnoreLease", "partition", "never runs in two places"),
+        ("EvictUnguarded", "slow-disk", "a budget is never broken"),
+        ("ForgetIndexes", "loss", "index completes once"),
+        ("ForgetSchedule", "loss", "a CronJob never runs twice"),
+        ("ForgetOrder", "loss", "pods come upwards"),
+        ("ForgetClaims", "loss", "a claim is never bound twice"),
+        ("PreemptEquals", "loss", "preemption never takes an equal"),
+    ] {
+        is_noticed(
+            mistake,
+            &format!("--workload stack --faults {faults}"),
+            &[by],
+        );
+    }
+}
+
+#[test]
+fn without_a_mistake_nothing_is_found() {
+    let seeds = std::fs::read_to_string(root().join("sim/seeds.txt")).unwrap();
+    let found_once = seeds.lines().filter_map(|line| line.split('#').next());
+    let lines = found_once.filter(|line| !line.is_empty()).chain([
+        "--seeds 1..6",
+        "--seeds 1..6 --servers 1 --faults crash,torn-write,disk-full,slow-disk",
+    ]);
+    for line in lines {
+        simulate(line).ok();
+    }
+}
