@@ -22,11 +22,11 @@ pub(crate) fn check() -> Done {
     } else {
         shell::say("skipped: cargo deny (not installed: cargo install cargo-deny)");
     }
+    // With the features of the whole workspace: the other tests then use the same build of the dependencies.
     run(&mut cargo([
         "test",
         "--quiet",
-        "--package",
-        "skiff-tests",
+        "--workspace",
         "--test",
         "tidy",
     ]))

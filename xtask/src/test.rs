@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
+use std::thread::ScopedJoinHandle;
 
 use crate::shell::{self, Done, Failure, cargo, run};
 use crate::suites::{CRATE_SUITES, SUITES};
@@ -13,7 +14,15 @@ use crate::tools::{self, Need};
 /// # Errors
 /// A failed test, a failed build, or on CI a suite that can't run.
 pub(crate) fn test(args: &[String]) -> Done {
-    let skipped = prepare()?;
+    // The builds have the processors while the installations wait for the network.
+    let (skipped, built) = std::thread::scope(|scope| {
+        let builds = [|| tools::provide(Need::Skiff), build_tests].map(|build| scope.spawn(build));
+        (prepare(), builds.map(ScopedJoinHandle::join))
+    });
+    for done in built {
+        done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    }
+    let skipped = skipped?;
     if !skipped.is_empty() {
         let report = report(&skipped);
         if shell::on_ci() {
@@ -30,9 +39,28 @@ pub(crate) fn test(args: &[String]) -> Done {
     Ok(())
 }
 
+/// Builds what nextest runs. Without nextest the packages are built one by one, with other features.
+fn build_tests() -> Done {
+    if !has_nextest() {
+        return Ok(());
+    }
+    run(&mut cargo([
+        "test",
+        "--quiet",
+        "--workspace",
+        "--tests",
+        "--no-run",
+    ]))
+}
+
+fn has_nextest() -> bool {
+    shell::works(&mut cargo(["nextest", "--version"]))
+}
+
 /// Suites that can't run here, each with the first thing that stands in its way.
 fn prepare() -> Done<BTreeMap<&'static str, String>> {
-    let mut verdicts: BTreeMap<Need, Option<String>> = BTreeMap::new();
+    // The binary is being built meanwhile.
+    let mut verdicts: BTreeMap<Need, Option<String>> = BTreeMap::from([(Need::Skiff, None)]);
     let mut skipped = BTreeMap::new();
     for suite in SUITES.iter().chain(CRATE_SUITES) {
         for need in suite.needs {
@@ -66,7 +94,7 @@ fn report(skipped: &BTreeMap<&str, String>) -> String {
 
 /// One run of nextest, or where it is not installed the same tests by cargo itself.
 fn runners(skipped: &BTreeMap<&str, String>, args: &[String]) -> Vec<Command> {
-    if shell::works(&mut cargo(["nextest", "--version"])) {
+    if has_nextest() {
         let mut nextest = cargo(["nextest", "run", "--workspace"]);
         if shell::on_ci() {
             nextest.args(["--profile", "ci"]);
