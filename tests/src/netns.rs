@@ -13,23 +13,31 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 /// How long a client waits for an answer: a lost packet is sent again.
 const ANSWER_MAX: Duration = Duration::from_millis(300);
 
-/// A socket in that network. It stays there, whatever thread uses it.
+/// Does something in that network. Sockets that it makes stay there, whatever thread uses them.
+///
+/// # Panics
+/// Without root, or if `work` does.
+pub fn inside<T: Send>(namespace: &Path, work: impl FnOnce() -> T + Send) -> T {
+    // Only this thread moves, and it ends: no other test's socket may come to lie there.
+    let done = thread::scope(|scope| {
+        let moved = || {
+            let file = File::open(namespace).expect("the network of a pod that runs");
+            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
+                .expect("root may move");
+            work()
+        };
+        scope.spawn(moved).join()
+    });
+    done.expect("the work was done")
+}
+
+/// A socket in that network.
 ///
 /// # Panics
 /// Without root, or if the address is taken.
 #[must_use]
 pub fn udp(namespace: &Path, address: &str) -> UdpSocket {
-    // Only this thread moves, and it ends: no other test's socket may come to lie there.
-    let made = thread::scope(|scope| {
-        let bind = || {
-            let file = File::open(namespace).expect("the network of a pod that runs");
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
-                .expect("root may move");
-            UdpSocket::bind(address).expect("a free address")
-        };
-        scope.spawn(bind).join()
-    });
-    made.expect("the socket was made")
+    inside(namespace, || UdpSocket::bind(address)).expect("a free address")
 }
 
 /// Answers every packet with a text, until this process ends.

@@ -9,6 +9,10 @@ use skiff_tests::wait;
 use crate::report::Row;
 use crate::town::{Town, count, tell};
 
+/// The Engines that are left start a third of them, on the processors that all hosts share.
+const REPLICAS: [usize; 2] = [9, 30];
+/// Enough to see when requests fail. More would take processors from the Engines.
+const PACE: Duration = Duration::from_millis(100);
 /// Before and after each outage.
 const CALM: Duration = Duration::from_secs(2);
 /// What users are promised, in seconds.
@@ -16,16 +20,24 @@ const SERVED_MAX: f64 = 5.0;
 
 /// All figures of this benchmark, over so many outages.
 pub(crate) fn rows(outages: u32) -> Vec<Row> {
-    let town = Town::start();
+    REPLICAS
+        .into_iter()
+        .flat_map(|all| with(all, outages))
+        .collect()
+}
+
+/// The figures of a service with so many replicas in all.
+fn with(all: usize, outages: u32) -> Vec<Row> {
+    let mut town = Town::start(all);
     let mut whole = Vec::new();
     let mut failing: BTreeMap<String, Vec<f64>> = BTreeMap::new();
     for number in 1..=outages {
         let replicas = town.replicas_at_stake();
-        assert!(replicas > 0, "the node that is to be lost has no replica");
-        let load = town.load();
+        assert!(replicas >= all / 3, "the node has less than its share");
+        let load = town.load(PACE);
         wait::pause(CALM);
         let (lost, began) = (SystemTime::now(), Instant::now());
-        let silence = town.lose_a_node();
+        town.lose_a_node();
         town.wait_until_served_elsewhere();
         let seconds = began.elapsed().as_secs_f64();
         eprintln!(
@@ -43,14 +55,16 @@ pub(crate) fn rows(outages: u32) -> Vec<Row> {
             let over = over.max().unwrap_or(0).saturating_sub(lost_ms);
             failing.entry(name).or_default().push(count(over) / 1000.0);
         }
-        town.restore_the_node(silence);
-        town.wait_until_whole();
+        town.restore_the_node();
     }
-    let whole = Row::new("a lost node: until all replicas serve", "s", &whole);
+    let whole = Row::new(&format!("{all} replicas: until all serve"), "s", &whole);
+    let longest = Row::new("the same, the longest", "s", &whole.spread[1..]);
     let failing = failing.iter().map(|(name, seconds)| {
-        let what = format!("a lost node, {name}: until nothing fails");
+        let what = format!("{all} replicas, {name}: until nothing fails");
         Row::new(&what, "s", seconds).at_most(SERVED_MAX)
     });
-    let all = [whole.at_most(SERVED_MAX)].into_iter().chain(failing);
-    all.collect()
+    let rows = [whole, longest.at_most(SERVED_MAX)]
+        .into_iter()
+        .chain(failing);
+    rows.collect()
 }

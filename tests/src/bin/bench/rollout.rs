@@ -9,6 +9,9 @@ use skiff_tests::wait;
 use crate::report::Row;
 use crate::town::{Town, count, tell};
 
+const REPLICAS: usize = 4;
+/// Together some hundred requests a second: the machine has time left for the rollout itself.
+const PACE: Duration = Duration::from_millis(10);
 /// Rolling updates under load.
 const UPDATES: usize = 20;
 /// Pods killed under load.
@@ -18,14 +21,14 @@ const CALM: Duration = Duration::from_secs(6);
 
 /// All figures of this benchmark.
 pub(crate) fn rows() -> Vec<Row> {
-    let town = Town::start();
+    let town = Town::start(REPLICAS);
     let mut rows = updates(&town);
     rows.extend(kills(&town));
     rows
 }
 
 fn updates(town: &Town) -> Vec<Row> {
-    let load = town.load();
+    let load = town.load(PACE);
     let mut seconds = Vec::new();
     for number in 0..UPDATES {
         let began = std::time::Instant::now();
@@ -51,7 +54,7 @@ fn updates(town: &Town) -> Vec<Row> {
 }
 
 fn kills(town: &Town) -> Vec<Row> {
-    let load = town.load();
+    let load = town.load(PACE);
     for _ in 0..KILLS {
         town.kill_a_pod();
         wait::pause(CALM);

@@ -1,38 +1,44 @@
-//! Where it happens: a server, three nodes, a gateway on the first of them, and a service with four
-//! replicas behind an Ingress. Who asks the gateway runs on the machine itself, who asks the service's
-//! address in a pod on the first node.
+//! Where it happens: three hosts, each with an Engine, an agent and a pod without an owner, and a service behind an
+//! Ingress. The server is on the first host. Who asks its gateway runs on the machine itself, who asks the service's
+//! address in the first host's pod.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
-use skiff_tests::cluster::{Cluster, condition, free_address, items, text};
-use skiff_tests::given::{BUSYBOX, SHOP};
-use skiff_tests::skiff::run;
+use skiff_tests::cluster::{condition, text};
+use skiff_tests::given::SHOP;
+use skiff_tests::hosts::Hosts;
 use skiff_tests::steady::{Account, Steady, Stream};
-use skiff_tests::wait;
+use skiff_tests::world::{Pod, World};
+use skiff_tests::{netns, wait};
 
-use crate::viewpoint::Viewpoint;
-
-const REPLICAS: usize = 4;
+const NODES: usize = 3;
+/// The node that is lost; neither the server nor those who ask are on it.
+const LOST: usize = NODES - 1;
+const GATEWAY: &str = "--gateway=0.0.0.0:8090";
+const GATEWAY_PORT: u16 = 8090;
 const PATH: &str = "/users";
-/// Clients of each kind, and how often each of them asks: together some hundred requests a second,
-/// so that the machine has time left for the rollout itself.
+/// Clients of each kind.
 const CLIENTS: usize = 2;
-const PACE: Duration = Duration::from_millis(10);
 const WHOLE_MAX: Duration = Duration::from_secs(120);
+/// A replica that takes longer is asked again.
+const ANSWER_MAX: Duration = Duration::from_millis(100);
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/web";
 
 /// The town.
 pub(crate) struct Town {
-    cluster: RefCell<Cluster>,
+    world: World,
+    replicas: usize,
     gateway: String,
     service: String,
-    inside: Viewpoint,
+    inside: Pod,
 }
 
 /// A load on both.
@@ -51,49 +57,39 @@ impl Load {
 }
 
 impl Town {
-    /// Builds it, and waits until every way to the service works.
-    pub(crate) fn start() -> Self {
-        let mut cluster = Cluster::server();
-        let gateway = free_address();
-        let first = format!("{}-1", cluster.prefix);
-        cluster.add_agent_with(&first, &[&format!("--gateway={gateway}")]);
-        for number in 2..=3 {
-            let name = format!("{}-{number}", cluster.prefix);
-            cluster.add_agent(&name);
+    /// Builds it with so many replicas, and waits until every way to the service works.
+    pub(crate) fn start(replicas: usize) -> Self {
+        let world = World::new(Hosts::new(NODES), NODES, &[GATEWAY]);
+        let image = world.cluster.file("shop.tar", "");
+        let save = ["save", "--output", &image, SHOP];
+        world.cluster.engine.docker(&save).ok();
+        for node in 0..NODES {
+            world.engine(node).docker(&["load", "--input", &image]).ok();
         }
-        cluster.wait_for_nodes(3);
-        cluster.engine.busybox_image(BUSYBOX);
-        let api = cluster.api();
+        let api = world.cluster.api();
         api.create(
             "/apis/apps/v1/namespaces/default/deployments",
-            &deployment(),
+            &deployment(replicas),
         );
         let service = api.create("/api/v1/namespaces/default/services", &service());
-        let class =
-            json!({"metadata": {"name": "skiff"}, "spec": {"controller": "skiff.io/gateway"}});
-        // The cluster may bring the class along.
-        let made = api.send(&Call::post(
-            "/apis/networking.k8s.io/v1/ingressclasses",
-            &class,
-        ));
-        assert!(matches!(made.status, 201 | 409), "{}", made.text());
         api.create(
             "/apis/networking.k8s.io/v1/namespaces/default/ingresses",
             &ingress(),
         );
         let town = Self {
-            gateway,
+            gateway: format!("{}:{GATEWAY_PORT}", world.hosts().address(0)),
             service: format!("{}:80", text(&service["spec"]["clusterIP"])),
-            inside: Viewpoint::on(&cluster, 1),
-            cluster: RefCell::new(cluster),
+            inside: world.pod("default", "p0"),
+            replicas,
+            world,
         };
         town.wait_until_whole();
         town.wait_until_reached();
         town
     }
 
-    /// Starts the load.
-    pub(crate) fn load(&self) -> Load {
+    /// Starts the load: eight clients, each of which asks once per `pace`.
+    pub(crate) fn load(&self, pace: Duration) -> Load {
         let streams = |what: &str, address: &String| {
             [("kept", true), ("new", false)].map(|(how, keep)| Stream {
                 name: format!("{what} over {how} connections"),
@@ -105,17 +101,17 @@ impl Town {
         };
         let (gateway, service) = (&self.gateway, &self.service);
         let outside = |program: &Path| Command::new(program);
-        let inside = |program: &Path| self.inside.command(program);
+        let inside = |program: &Path| self.inside.command(&program.display().to_string());
         Load {
-            outside: Steady::start(outside, &streams("gateway", gateway), CLIENTS, PACE),
-            inside: Steady::start(inside, &streams("ClusterIP", service), CLIENTS, PACE),
+            outside: Steady::start(outside, &streams("gateway", gateway), CLIENTS, pace),
+            inside: Steady::start(inside, &streams("ClusterIP", service), CLIENTS, pace),
         }
     }
 
     /// Until a second of load passes without a failure.
     fn wait_until_reached(&self) {
         wait::until("every way leads to the service", WHOLE_MAX, || {
-            let load = self.load();
+            let load = self.load(Duration::from_millis(10));
             wait::pause(Duration::from_secs(1));
             let accounts = load.stop();
             let failed: u64 = accounts.values().map(|account| account.failed).sum();
@@ -132,20 +128,20 @@ impl Town {
 
     /// A rolling update, start to end.
     pub(crate) fn roll_out(&self, number: usize) {
-        let patch = json!({"spec": {"template": {"metadata": {
-            "annotations": {"bench.skiff.io/update": number.to_string()}}}}});
-        let answer = self
-            .cluster
-            .borrow()
-            .api()
-            .send(&Call::merge(DEPLOYMENT, &patch));
-        assert_eq!(answer.status, 200, "{}", answer.text());
+        let annotations = json!({"bench.skiff.io/update": number.to_string()});
+        self.patch(&json!({"template": {"metadata": {"annotations": annotations}}}));
         self.wait_until_whole();
+    }
+
+    fn patch(&self, spec: &Value) {
+        let patch = Call::merge(DEPLOYMENT, &json!({"spec": spec}));
+        let answer = self.world.cluster.api().send(&patch);
+        assert_eq!(answer.status, 200, "{}", answer.text());
     }
 
     /// Waits until all replicas are of the newest template, ready, and the only ones.
     pub(crate) fn wait_until_whole(&self) {
-        let api = self.cluster.borrow().api();
+        let api = self.world.cluster.api();
         wait::until("all replicas are new and ready", WHOLE_MAX, || {
             let deployment = api.get(DEPLOYMENT);
             let status = &deployment["status"];
@@ -156,9 +152,9 @@ impl Town {
                 "readyReplicas",
                 "availableReplicas",
             ];
-            let whole = all.iter().all(|field| status[field] == REPLICAS);
+            let whole = all.iter().all(|field| status[field] == self.replicas);
             let pods = self.pods();
-            if seen && whole && pods.len() == REPLICAS {
+            if seen && whole && pods.len() == self.replicas {
                 return Ok(());
             }
             Err(format!("{} pods; {status}", pods.len()))
@@ -166,7 +162,7 @@ impl Town {
     }
 
     fn pods(&self) -> Vec<Value> {
-        self.cluster.borrow().pods("default", "app=web")
+        self.world.cluster.pods("default", "app=web")
     }
 
     /// Kills the process of one ready pod, as a crash would: of the one that crashed least, since each
@@ -177,95 +173,91 @@ impl Town {
         let restarts =
             |pod: &&Value| pod["status"]["containerStatuses"][0]["restartCount"].as_u64();
         let pod = ready.min_by_key(restarts).expect("a pod is ready");
-        let cluster = self.cluster.borrow();
-        cluster.engine.kill(&cluster.containers_of(pod));
+        let id = text(&pod["status"]["containerStatuses"][0]["containerID"]);
+        let id = id.trim_start_matches("docker://").to_owned();
+        self.world.engine(node_of(pod)).kill(&[id]);
     }
 
-    /// The power of the last node is cut: its agent says nothing, not even that it ends, and nothing
-    /// reaches its pods any more. Returns what brings the silence to an end.
-    pub(crate) fn lose_a_node(&self) -> Silence {
-        let name = self.last();
-        let nodes = self.cluster.borrow().api().get("/api/v1/nodes");
-        let node = items(&nodes).find(|node| node["metadata"]["name"] == *name);
-        let range = text(&node.expect("the node is known")["spec"]["podCIDR"]);
-        let silence = Silence::over(&self.cluster.borrow().prefix, &range);
-        self.cluster.borrow_mut().agent(&name).freeze();
-        silence
+    /// The power of the last node is cut: its agent says nothing, not even that it ends, and nothing reaches its pods.
+    /// They are ended only with its return: a dead host takes no processor from the others.
+    pub(crate) fn lose_a_node(&mut self) {
+        self.world.hosts().plug(LOST, "down");
+        self.world.cluster.agent(&format!("n{LOST}")).kill();
     }
 
     /// How many replicas the loss of a node takes away.
     pub(crate) fn replicas_at_stake(&self) -> usize {
-        let (last, pods) = (self.last(), self.pods());
-        let there = pods.iter().filter(|pod| pod["spec"]["nodeName"] == *last);
-        there.count()
+        let pods = self.pods();
+        pods.iter().filter(|pod| node_of(pod) == LOST).count()
     }
 
-    /// Waits until as many replicas as are wanted serve on the nodes that are left.
+    /// Waits until as many replicas as are wanted are ready on the nodes that are left, and each has answered through the
+    /// service's address.
     pub(crate) fn wait_until_served_elsewhere(&self) {
-        let lost = self.last();
-        wait::until("all replicas serve elsewhere", WHOLE_MAX, || {
-            let pods = self.pods();
-            let serves = |pod: &&Value| {
-                text(&pod["spec"]["nodeName"]) != lost && condition(pod, "Ready") == "True"
-            };
-            match pods.iter().filter(serves).count() {
-                count if count >= REPLICAS => Ok(()),
-                count => Err(format!("{count} of them")),
-            }
+        let namespace = self.inside.namespace();
+        let mut unheard = wait::until("all replicas are ready elsewhere", WHOLE_MAX, || {
+            let pods = self.pods().into_iter();
+            let ready =
+                pods.filter(|pod| condition(pod, "Ready") == "True" && node_of(pod) != LOST);
+            let names: BTreeSet<_> = ready.map(|pod| text(&pod["metadata"]["name"])).collect();
+            let count = names.len();
+            (count >= self.replicas)
+                .then_some(names)
+                .ok_or(format!("{count} of them"))
+        });
+        let service = &self.service;
+        netns::inside(&namespace, || {
+            wait::closely("each replica has answered", WHOLE_MAX, || {
+                for _ in 0..self.replicas {
+                    unheard.remove(&replica_behind(service).map_err(|why| why.to_string())?);
+                }
+                unheard
+                    .is_empty()
+                    .then_some(())
+                    .ok_or(format!("not {unheard:?}"))
+            });
         });
     }
 
-    /// The lost node is started again.
-    pub(crate) fn restore_the_node(&self, silence: Silence) {
-        drop(silence);
-        let name = self.last();
-        let mut cluster = self.cluster.borrow_mut();
-        cluster.agent(&name).kill();
-        cluster.add_agent(&name);
-        cluster.wait_for_nodes(3);
-    }
-
-    /// The node that is lost; neither the gateway nor those who ask are on it.
-    fn last(&self) -> String {
-        format!("{}-3", self.cluster.borrow().prefix)
+    /// The lost node is started again, and gets its share of new replicas.
+    pub(crate) fn restore_the_node(&mut self) {
+        let engine = self.world.engine(LOST);
+        engine.kill(&engine.containers(&[], false));
+        self.patch(&json!({"replicas": 0}));
+        self.world.hosts().plug(LOST, "up");
+        self.world.start_agent(LOST, &[GATEWAY]);
+        self.world.cluster.wait_for_nodes(NODES);
+        self.world.cluster.wait_for_pods("default", "app=web", 0);
+        self.patch(&json!({"replicas": self.replicas}));
+        self.wait_until_whole();
     }
 }
 
-/// Drops every packet from and to some addresses, for as long as it lives.
-pub(crate) struct Silence(String);
-
-impl Silence {
-    fn over(prefix: &str, range: &str) -> Self {
-        let silence = Self(format!("{prefix}-silence"));
-        let chain = |hook: &str| {
-            format!(
-                "chain {hook} {{ type filter hook {hook} priority 0; policy accept; \
-                 ip daddr {range} drop; ip saddr {range} drop; }}; "
-            )
-        };
-        let chains: String = ["input", "output", "forward"]
-            .into_iter()
-            .map(chain)
-            .collect();
-        let rules = format!("table ip {} {{ {chains} }}", silence.0);
-        run(Command::new("nft").arg(rules)).ok();
-        silence
-    }
+/// The number of a placed pod's node.
+fn node_of(pod: &Value) -> usize {
+    let name = text(&pod["spec"]["nodeName"]);
+    let number = name.trim_start_matches('n').parse();
+    number.expect("the number of a node")
 }
 
-impl Drop for Silence {
-    fn drop(&mut self) {
-        run(Command::new("nft").args(["delete", "table", "ip", &self.0]));
-    }
+/// The name of the replica that answers a new connection.
+fn replica_behind(address: &str) -> Result<String, Box<dyn Error>> {
+    let mut stream = TcpStream::connect_timeout(&address.parse()?, ANSWER_MAX)?;
+    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    stream.write_all(b"GET /version HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let (_, body) = answer.split_once("\r\n\r\n").ok_or("no body")?;
+    Ok(text(&serde_json::from_str::<Value>(body)?["instance"]))
 }
 
-fn deployment() -> Value {
+fn deployment(replicas: usize) -> Value {
     let probe = json!({"httpGet": {"path": "/readyz", "port": 8080}, "periodSeconds": 1});
     let labels = json!({"app": "web"});
     json!({
         "metadata": {"name": "web"},
         "spec": {
-            "replicas": REPLICAS,
+            "replicas": replicas,
             "selector": {"matchLabels": labels},
             "template": {
                 "metadata": {"labels": labels},
