@@ -38,6 +38,8 @@ use crate::succession::Succession;
 use certificate::{covers, is_fresh, is_issued_by};
 use kept::Kept;
 
+/// The administrator's kubeconfig, in the data directory.
+const KUBECONFIG: &str = "admin.kubeconfig";
 /// The user of `admin.kubeconfig`.
 pub(crate) const ADMIN: &str = "skiff-admin";
 
@@ -226,7 +228,7 @@ impl Pki {
         let (cert, key) = files::load_or_make(&self.dir, "admin", ours, || {
             signing.issue_client(ADMIN, MASTERS, ca::SERVER_LIFE)
         })?;
-        let path = dir.join("admin.kubeconfig");
+        let path = dir.join(KUBECONFIG);
         let text = kubeconfig::render(ADMIN, server, servers, &authorities.bundle(), &cert, &key);
         if std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
             return Ok(path);

@@ -14,7 +14,7 @@ use skiff_api::Millis;
 
 use super::certificate::{end, first};
 use super::error::certificate;
-use super::files::Pair;
+use super::files::{Pair, belong_together};
 use super::{PkiError, ServerNames, sha256_hex};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -59,6 +59,9 @@ impl Ca {
     /// Reads a CA; `path` is where its certificate came from, for people.
     pub(super) fn read((pem, key): Pair, path: &Path) -> Result<Self, PkiError> {
         let der = first(&pem, path)?;
+        if !belong_together(&pem, &key) {
+            return Err(PkiError::NoKey { path: path.into() });
+        }
         let key = KeyPair::from_pem(&key).map_err(certificate("read the CA's key"))?;
         let issuer = Issuer::from_ca_cert_pem(&pem, key).map_err(certificate("read the CA"))?;
         Ok(Self { issuer, pem, der })

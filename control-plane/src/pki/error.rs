@@ -41,6 +41,14 @@ pub enum PkiError {
          data directory away, and let it join again"
     )]
     Left,
+    /// The key of a CA is damaged, or is that of another.
+    #[error(
+        "the CA's key is damaged or does not fit {path}: put ca.crt and ca.key back from a backup or from another server"
+    )]
+    NoKey {
+        /// The certificate.
+        path: PathBuf,
+    },
     /// A PEM file holds no certificate.
     #[error("{path} holds no certificate: put the file back from a backup or from another server")]
     NoCertificate {

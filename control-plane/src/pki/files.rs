@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use skiff_store::private::{FileError, sync_dir, write_secret};
 
-use super::PkiError;
+use super::{KUBECONFIG, PkiError};
 
 /// A certificate and its key, both in PEM.
 pub(super) type Pair = (String, String);
@@ -22,7 +22,9 @@ pub(super) fn load_or_make_ca(
     if let Some(pair) = load(dir, "ca")? {
         return Ok(pair);
     }
-    if dir.join("server.crt").exists() {
+    // The kubeconfig outlasts the loss of the whole directory.
+    let signed = [dir.join("server.crt"), dir.with_file_name(KUBECONFIG)];
+    if signed.iter().any(|file| file.exists()) {
         let files = ["ca.crt", "ca.key"].map(|file| dir.join(file));
         let missing = files.into_iter().find(|file| !file.exists());
         return Err(PkiError::NoCa {
@@ -73,7 +75,7 @@ fn make_pair(
 }
 
 /// Whether a certificate is for the public half of a key.
-fn belong_together(cert: &str, key: &str) -> bool {
+pub(super) fn belong_together(cert: &str, key: &str) -> bool {
     let (Ok(der), Ok(key)) = (
         CertificateDer::from_pem_slice(cert.as_bytes()),
         KeyPair::from_pem(key),

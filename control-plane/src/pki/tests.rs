@@ -34,6 +34,38 @@ fn a_second_start_keeps_everything_and_new_names_renew_only_the_server() {
 }
 
 #[test]
+fn a_ca_whose_files_do_not_fit_signs_nothing() {
+    let other = tempfile::tempdir().unwrap();
+    Pki::open(other.path(), &names("one")).unwrap();
+    let foreign = |name| (name, file(&other, name));
+    for (name, text) in [
+        foreign("ca.key"),
+        foreign("ca.crt"),
+        ("ca.key", String::new()),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        Pki::open(dir.path(), &names("one")).unwrap();
+        let certificate = file(&dir, "server.crt");
+        std::fs::write(dir.path().join("pki").join(name), text).unwrap();
+        let refused = Pki::open(dir.path(), &names("one")).err();
+        assert!(matches!(refused, Some(PkiError::NoKey { .. })), "{name}");
+        assert_eq!(file(&dir, "server.crt"), certificate, "{name}");
+    }
+}
+
+#[test]
+fn a_lost_directory_gives_no_new_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::open(dir.path(), &names("one")).unwrap();
+    pki.write_admin_kubeconfig(dir.path(), "https://one", &[])
+        .unwrap();
+    std::fs::remove_dir_all(dir.path().join("pki")).unwrap();
+    let refused = Pki::open(dir.path(), &names("one")).err();
+    assert!(matches!(refused, Some(PkiError::NoCa { .. })));
+    assert!(!dir.path().join("pki/ca.key").exists());
+}
+
+#[test]
 fn a_lost_ca_is_not_replaced_and_a_start_that_was_killed_is_repeated() {
     let cases = [
         // name, files that are gone, whether it starts
