@@ -18,6 +18,13 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
+    /// Lets the ages in tables count until now: a watch uses one encoder for a long time.
+    pub(crate) fn catch_up(&mut self) {
+        if matches!(self.form, Form::Table(..)) {
+            self.now = jiff::Timestamp::now().into();
+        }
+    }
+
     /// Appends one object that stands by itself.
     pub(crate) fn object(&self, object: &Object, out: &mut Vec<u8>) {
         match self.form {

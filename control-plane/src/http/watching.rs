@@ -218,7 +218,8 @@ impl Watching {
         }
     }
 
-    fn tell(&self, change: &Change, out: &mut Vec<u8>) {
+    fn tell(&mut self, change: &Change, out: &mut Vec<u8>) {
+        self.encoder.catch_up();
         match self.filter.transition(change) {
             Some(Transition::Added(object)) => event("ADDED", &self.encoder, &object, out),
             Some(Transition::Modified(object)) => event("MODIFIED", &self.encoder, &object, out),

@@ -241,6 +241,18 @@ async fn a_watch_can_be_a_table() {
         (&json!("Table"), &json!("a"))
     );
     assert_eq!(table["metadata"]["resourceVersion"], "3");
+
+    let path = format!("{CONFIG_MAPS}?watch=true&timeoutSeconds=1");
+    let mut a_second = Events::begin(&server, &path).await;
+    while a_second.next().await.is_some() {}
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
+    server
+        .patch(&format!("{PODS}/a"), "merge-patch", label)
+        .await
+        .is(200);
+    let event = events.next().await.unwrap();
+    let age = event["object"]["rows"][0]["cells"][4].as_str().unwrap();
+    assert!(age.ends_with('s') && age != "0s", "{age}");
 }
 
 #[tokio::test]
