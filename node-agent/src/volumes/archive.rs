@@ -55,7 +55,13 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
             archive.append_data(&mut header, path, io::empty())
         } else if meta.is_symlink() {
             let target = rustix::fs::readlinkat(file, "", Vec::new())?;
-            archive.append_link(&mut header, path, OsStr::from_bytes(target.as_bytes()))
+            // The library tidies a target that fits into the header, as it does a path.
+            match header.set_link_name_literal(target.as_bytes()) {
+                Ok(()) => archive.append_data(&mut header, path, io::empty()),
+                Err(_) => {
+                    archive.append_link(&mut header, path, OsStr::from_bytes(target.as_bytes()))
+                }
+            }
         } else if let Some(first) = links.get(&identity) {
             header.set_entry_type(EntryType::Link);
             header.set_size(0);
@@ -96,6 +102,7 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
             false => error,
         })?;
         let kind = entry.header().entry_type();
+        let is_summed = entry.header().groupname() == Ok(Some(SUMMED));
         check_space(dir, entry.size())?;
         if let Some(target) = entry.link_name()?.filter(|_| kind.is_hard_link()) {
             inside(dir, &target)?;
@@ -107,11 +114,13 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
             }
         } else if let Some(found) = unchecked.take() {
             check_sum(entry.header(), found)?;
+        } else if is_summed && !is_first {
+            return Err(io::Error::other("the archive has lost its beginning"));
         } else {
             taken = unpack_root(entry.header(), dir)?;
         }
         left.set(HEADERS_MAX);
-        if unchecked.is_some() || (is_first && entry.header().groupname() == Ok(Some(SUMMED))) {
+        if unchecked.is_some() || (is_first && is_summed) {
             // The library reads the zeros behind a content with the next entry.
             let found = unchecked.insert(sum.borrow().clone());
             found.update(&vec![0; (entry.size().wrapping_neg() % BLOCK) as usize]);

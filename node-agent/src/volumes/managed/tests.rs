@@ -16,7 +16,7 @@ fn node() -> (tempfile::TempDir, Managed) {
     fs::write(a.join("d/file"), "data").unwrap();
     fs::hard_link(a.join("d/file"), a.join("long".repeat(50))).unwrap();
     symlink(secret, a.join("link")).unwrap();
-    symlink("../..", a.join("up")).unwrap();
+    symlink("..//./..", a.join("up")).unwrap();
     fs::set_permissions(a, Permissions::from_mode(0o2750)).unwrap();
     (dir, managed)
 }
@@ -39,7 +39,7 @@ fn a_whole_archive_gives_the_same_volume_and_a_part_gives_none() {
             (
                 meta.mode(),
                 meta.nlink(),
-                fs::read_link(&path).ok(),
+                fs::read_link(&path).ok().map(PathBuf::into_os_string),
                 fs::read(&path).ok(),
             )
         });
@@ -59,6 +59,9 @@ fn a_changed_content_or_a_lost_checksum_gives_no_volume() {
     let error = managed.import("b", &*changed).unwrap_err().to_string();
     assert!(error.contains("does not match"), "{error}");
     assert!(managed.existing("b").is_err());
+    for cut in (512..archive.len()).step_by(512) {
+        assert!(managed.import("b", &archive[cut..]).is_err(), "{cut}");
+    }
     // Three blocks end an archive: the checksum, and two of zeros.
     let end = archive.len() - 3 * 512;
     archive[end..].fill(0);
