@@ -15,11 +15,6 @@ fn main() -> io::Result<()> {
     if var("CARGO_CFG_TARGET_OS") != "linux" || var("CARGO_CFG_TARGET_ENV") != "gnu" || crt_static {
         return Ok(());
     }
-    // At a fixed place, as Go's binaries are: nothing has to be relocated at the start, which would read
-    // the list of what to relocate and write to half a thousand pages that otherwise stay as they are in
-    // the file. Stacks, heap and libraries still lie anywhere.
-    println!("cargo:rustc-link-arg-bins=-no-pie");
-
     // Other linkers take too long for the script, or do not know `INSERT`.
     let is_lld = var("CARGO_CFG_TARGET_ARCH") == "x86_64"
         && links_with_lld(&var("RUSTC"))
