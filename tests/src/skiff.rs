@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-/// The binary under test: `$SKIFF_BIN`, or what the last release build left.
+/// The binary under test: `$SKIFF_BIN`, or the one that was built with the tests.
 ///
 /// # Panics
 /// If there is none; `cargo xtask test` builds it.
 #[must_use]
 pub fn binary() -> PathBuf {
-    let built = || root().join("target/release/skiff");
+    let built = || root().join("target/debug/skiff");
     let path = std::env::var_os("SKIFF_BIN").map_or_else(built, PathBuf::from);
     assert!(
         path.is_file(),

@@ -239,20 +239,18 @@ fn every_file_that_the_architecture_names_exists() {
 
 #[test]
 fn xtask_knows_every_suite() {
-    let listed: BTreeSet<String> = read(&root().join("xtask/src/suites.rs"))
-        // Behind it come those of other packages.
-        .split("CRATE_SUITES")
-        .next()
-        .unwrap_or_default()
-        .split("name: \"")
-        .skip(1)
-        .filter_map(|rest| rest.split_once('"').map(|(name, _)| name.to_owned()))
-        .collect();
-    let present: BTreeSet<String> = files_below(&root().join("tests/tests"), "rs")
-        .iter()
-        .filter_map(|path| path.file_stem()?.to_str().map(str::to_owned))
-        .collect();
-    assert_eq!(listed, present, "xtask/src/suites.rs against tests/tests/");
+    let table = read(&root().join("xtask/src/suites.rs"));
+    let folder = root().join("tests/tests/suites");
+    let unknown = [("", folder.clone()), ("full::", folder.join("full"))]
+        .into_iter()
+        .flat_map(|(prefix, folder)| {
+            let files = files_below(&folder, "rs").into_iter();
+            let suites = files.filter(move |path| path.parent() == Some(&folder));
+            suites.filter_map(move |path| Some(format!("{prefix}{}", path.file_stem()?.to_str()?)))
+        })
+        .filter(|name| !["main", "full"].contains(&name.as_str()))
+        .filter(|name| !table.contains(&format!("(\"{name}\",")));
+    assert_none(unknown);
 }
 
 /// A Rust source file of ours.

@@ -11,7 +11,7 @@ const WITHOUT_ENGINE: [&str; 7] = [
 ];
 
 /// Asks for the binary as it is shipped: its build takes a quarter of an hour, so that what does not
-/// depend on it is measured with the one of the tests.
+/// depend on it is measured with the release binary.
 const SHIPPED: &str = "--dist";
 
 /// Runs the benchmarks that `args` name.

@@ -46,7 +46,7 @@ pub(crate) fn demo(args: &[String]) -> Done {
     tools::provide(Need::Docker)?;
     tools::provide(Need::Network)?;
     title("Building skiff, and the shop's image from one static binary");
-    tools::provide(Need::Skiff)?;
+    tools::build_skiff()?;
     tools::provide(Need::Shop)?;
     if servers > 1 || is_spark {
         tools::provide(Need::Kubectl)?;

@@ -4,9 +4,11 @@
 mod bench;
 mod check;
 mod clients;
+mod counterparts;
 mod demo;
 mod hot;
 mod image;
+mod phases;
 mod schema;
 mod shell;
 mod sim;
@@ -27,7 +29,9 @@ usage: cargo xtask VERB
                    with --servers 3 also the loss of the leading server under a stream of writes;
                    --keep leaves it running, `demo --stop` ends it
   demo spark       Spark's Pi in cluster mode, beside the shop
-  test [ARGS…]     every test; ARGS go to the test runner
+  test [--full] [ARGS…]
+                   a test of every feature; --full adds old clients, Java, emulated machines, most
+                   seeds and older versions of Docker; ARGS go to the test runner
   check            format, lints, dependency rules and house rules; writes nothing
   fix              what `check` asks for and a tool can do by itself
   bench [NAME]…    boot, memory, api, api3, roles, pods, rollout, outage, services, gateway, failover,
@@ -39,7 +43,7 @@ usage: cargo xtask VERB
   sim [ARGS…]      a thousand simulated clusters; --seeds N, --from N, or arguments of `skiff sim`
   schema [VERSION] the types of Kubernetes, api/schema.txt, from public data (1.37)
   hot              the functions that run at rest, cli/hot.txt; when `bench memory` has grown
-  clients          the third-party clients that the tests drive, into target/clients
+  clients          the clients and servers that the tests need, into target/clients
   image            the demo shop's images skiff/shop:v1 and :v2";
 
 fn main() -> ExitCode {
@@ -60,8 +64,8 @@ fn run(args: &[String]) -> Done {
     };
     match verb {
         "bench" => bench::bench(rest),
-        "check" => check::check(),
-        "clients" => clients::common().and_then(|()| clients::fabric8()),
+        "check" => phases::timed("check", check::check),
+        "clients" => test::install_all(),
         "demo" => demo::demo(rest),
         "fix" => check::fix(),
         "hot" => hot::hot(),

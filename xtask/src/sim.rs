@@ -1,9 +1,9 @@
 //! `sim`: builds the release binary, and lets it simulate a thousand small clusters.
 
-use crate::shell::{Done, Failure, cargo, command, run};
+use crate::shell::{Done, Failure, command, run};
 use crate::tools;
 
-/// Seeds that CI looks at. They are always the same: a failing one is nobody's bad luck.
+/// The same seeds as in `cargo xtask test --full`.
 const SEEDS: u64 = 1000;
 /// Small clusters for a short time: a thousand of them find more than one large one.
 const SIZE: [&str; 4] = ["--nodes", "5", "--seconds", "60"];
@@ -28,13 +28,7 @@ pub(crate) fn sim(args: &[String]) -> Done {
         let number = args.next().and_then(|text| text.parse().ok());
         *target = number.ok_or_else(|| Failure::Usage(format!("{arg} needs a number")))?;
     }
-    run(&mut cargo([
-        "build",
-        "--quiet",
-        "--release",
-        "--package",
-        "skiff",
-    ]))?;
+    tools::build_skiff()?;
     let (end, binary) = (from.saturating_add(seeds), tools::skiff_binary());
     let simulate = |range: std::ops::Range<u64>| {
         command(

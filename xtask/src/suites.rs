@@ -1,299 +1,62 @@
-//! Which end-to-end suites there are and what each needs from the machine.
+//! The end-to-end suites, and what each needs from the machine.
 
-use crate::tools::Need;
+use crate::tools::Need::{self, *};
 
-/// One test binary of the `skiff-tests` package.
-pub(crate) struct Suite {
-    /// The binary's name, `tests/tests/NAME.rs`.
-    pub(crate) name: &'static str,
-    /// What it can't run without.
-    pub(crate) needs: &'static [Need],
-}
+/// A module of `tests/tests/suites/`, and what it cannot run without.
+pub(crate) type Suite = (&'static str, &'static [Need]);
 
-/// What suites need that run pods on several hosts.
-const ON_HOSTS: [Need; 6] = [
-    Need::Skiff,
-    Need::Hosts,
-    Need::Docker,
-    Need::SecondEngine,
-    Need::Busybox,
-    Need::Curl,
-];
-/// The same for those that ask for names there.
-const ON_HOSTS_BY_NAME: [Need; 7] = [
-    Need::Skiff,
-    Need::Hosts,
-    Need::Docker,
-    Need::SecondEngine,
-    Need::Busybox,
-    Need::Curl,
-    Need::Dig,
-];
-
-/// Every suite; `tidy` holds the list against the folder.
+/// Every suite; `tidy` checks that none is missing. A row for a module `full` inside a suite lists its further needs.
+#[rustfmt::skip]
 pub(crate) const SUITES: &[Suite] = &[
-    Suite {
-        name: "tidy",
-        needs: &[],
-    },
-    Suite {
-        name: "harness",
-        needs: &[
-            Need::Docker,
-            Need::Busybox,
-            Need::Kubectl,
-            Need::Mounts,
-            Need::SecondEngine,
-        ],
-    },
-    Suite {
-        name: "walk",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Shop,
-            Need::Network,
-        ],
-    },
-    Suite {
-        name: "kubectl",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox, Need::Kubectl],
-    },
-    Suite {
-        name: "scheduling",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "kubectl_network",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Kubectl,
-            Need::Network,
-        ],
-    },
-    Suite {
-        name: "autoscaling",
-        needs: &[
-            Need::Skiff,
-            Need::Hosts,
-            Need::Docker,
-            Need::SecondEngine,
-            Need::Busybox,
-            Need::Clients,
-            Need::Curl,
-        ],
-    },
-    Suite {
-        name: "access",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Clients,
-        ],
-    },
-    Suite {
-        name: "clients",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Clients,
-        ],
-    },
-    Suite {
-        name: "clients_operators",
-        needs: &[Need::Skiff, Need::Clients],
-    },
-    Suite {
-        name: "clients_java",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Clients,
-            Need::Fabric8,
-        ],
-    },
-    Suite {
-        name: "streams",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Clients,
-        ],
-    },
-    Suite {
-        name: "services",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "gateway",
-        needs: &[Need::Skiff, Need::Docker, Need::Kubectl],
-    },
-    Suite {
-        name: "gateway_agent",
-        needs: &[Need::Skiff, Need::Docker, Need::Kubectl, Need::Curl],
-    },
-    Suite {
-        name: "dns",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Dig,
-        ],
-    },
-    Suite {
-        name: "containment",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox, Need::Kubectl],
-    },
-    Suite {
-        name: "pods",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "faults_input",
-        needs: &[Need::Skiff, Need::Docker],
-    },
-    Suite {
-        name: "faults_agent",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::SecondEngine,
-            Need::Faketime,
-        ],
-    },
-    Suite {
-        name: "compose",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "volumes",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "images",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "identities",
-        needs: &[Need::Skiff, Need::Docker],
-    },
-    Suite {
-        name: "faults_server",
-        needs: &[Need::Skiff, Need::Mounts],
-    },
-    Suite {
-        name: "simulation",
-        needs: &[Need::Skiff],
-    },
-    Suite {
-        name: "doors",
-        needs: &[Need::Skiff],
-    },
-    Suite {
-        name: "servers",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "authority",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "recovery",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox],
-    },
-    Suite {
-        name: "partitions",
-        needs: &[Need::Skiff, Need::Hosts],
-    },
-    Suite {
-        name: "network_hosts",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "network_services",
-        needs: &ON_HOSTS_BY_NAME,
-    },
-    Suite {
-        name: "network_shared",
-        needs: &[
-            Need::Skiff,
-            Need::Docker,
-            Need::Busybox,
-            Need::Network,
-            Need::Curl,
-        ],
-    },
-    Suite {
-        name: "network_policies",
-        needs: &ON_HOSTS_BY_NAME,
-    },
-    Suite {
-        name: "network_faults",
-        needs: &ON_HOSTS_BY_NAME,
-    },
-    Suite {
-        name: "rollouts",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "workloads",
-        needs: &[
-            Need::Skiff,
-            Need::Hosts,
-            Need::Docker,
-            Need::SecondEngine,
-            Need::Busybox,
-            Need::Clients,
-        ],
-    },
-    Suite {
-        name: "nfs",
-        needs: &[
-            Need::Skiff,
-            Need::Hosts,
-            Need::Docker,
-            Need::Busybox,
-            Need::Clients,
-            Need::Guest,
-        ],
-    },
-    Suite {
-        name: "fencing",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "silence",
-        needs: &ON_HOSTS,
-    },
-    Suite {
-        name: "leaving",
-        needs: &[Need::Skiff, Need::Docker, Need::Busybox, Need::Network],
-    },
-    Suite {
-        name: "powerloss",
-        needs: &[Need::Skiff, Need::Mounts],
-    },
+    ("access", &[Docker, Busybox, Network, Clients]),
+    ("authority", &[Docker, Busybox]),
+    ("autoscaling", &[Nodes, Clients]),
+    ("clients", &[Docker, Busybox, Network, Clients]),
+    ("clients::full", &[OldClients]),
+    ("clients_operators", &[Clients]),
+    ("compose", &[Docker, Busybox]),
+    ("containment", &[Docker, Busybox, Kubectl]),
+    ("dns", &[Docker, Busybox, Network, Dig]),
+    ("doors", &[]),
+    ("faults_agent", &[Docker, Busybox, SecondEngine, Faketime]),
+    ("faults_input", &[Docker]),
+    ("faults_server", &[Mounts]),
+    ("fencing", &[Nodes]),
+    ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
+    ("full::nfs", &[Hosts, Docker, Busybox, Clients, Guest]),
+    ("gateway", &[Docker, Kubectl, Pebble]),
+    ("gateway_agent", &[Docker, Kubectl, Curl]),
+    ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondEngine]),
+    ("identities", &[Docker]),
+    ("images", &[Docker, Busybox, Registry]),
+    ("kubectl", &[Docker, Busybox, Kubectl]),
+    ("kubectl_network", &[Docker, Busybox, Kubectl, Network]),
+    ("leaving", &[Docker, Busybox, Network]),
+    ("network_faults", &[Nodes, Dig]),
+    ("network_hosts", &[Nodes]),
+    ("network_policies", &[Nodes, Dig]),
+    ("network_services", &[Nodes, Dig]),
+    ("network_shared", &[Docker, Busybox, Network, Curl]),
+    ("partitions", &[Hosts]),
+    ("pods", &[Docker, Busybox]),
+    ("powerloss", &[Mounts]),
+    ("recovery", &[Docker, Busybox]),
+    ("rollouts", &[Nodes]),
+    ("scheduling", &[Nodes]),
+    ("servers", &[Docker, Busybox]),
+    ("services", &[Docker, Busybox]),
+    ("silence", &[Nodes]),
+    ("simulation", &[]),
+    ("streams", &[Docker, Busybox, Network, Clients]),
+    ("volumes", &[Nodes, S3]),
+    ("walk", &[Docker, Busybox, Shop, Network]),
+    ("workloads", &[Nodes, Clients]),
 ];
 
-/// Test binaries of other packages that need something; the other tests of a package need nothing.
-pub(crate) const CRATE_SUITES: &[Suite] = &[
-    // `network/tests/rules.rs`
-    Suite {
-        name: "rules",
-        needs: &[Need::Hosts],
-    },
-];
+/// `network/tests/rules.rs`, the only test binary of another package with needs of its own.
+pub(crate) const RULES: Suite = ("rules", &[Hosts]);
+
+/// Whether a suite belongs to the full run only.
+pub(crate) fn is_full_only(name: &str) -> bool {
+    name.split("::").any(|module| module == "full")
+}

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::shell::{self, Done, Failure, cargo, command, run};
-use crate::{clients, image};
+use crate::{clients, counterparts, image};
 
 /// How long a freshly started Docker Engine may take to answer.
 const ENGINE_START_MAX: Duration = Duration::from_secs(60);
@@ -18,14 +18,14 @@ const ENGINE_START_MAX: Duration = Duration::from_secs(60);
 pub(crate) enum Need {
     /// An answering Docker Engine.
     Docker,
-    /// The release binary `skiff`.
-    Skiff,
     /// The demo shop's images.
     Shop,
     /// A real `kubectl`.
     Kubectl,
     /// Pinned versions of kubectl, Helm and the Python clients.
     Clients,
+    /// The oldest supported kubectl, and Helm 3.
+    OldClients,
     /// The Java client, which is large.
     Fabric8,
     /// An emulated machine with another kernel.
@@ -46,6 +46,18 @@ pub(crate) enum Need {
     Hosts,
     /// The right to say where packets go, and the program for it.
     Network,
+    /// Test hosts that run pods, each on the newest Docker that Debian has.
+    Nodes,
+    /// Docker 26, from Debian 13.
+    Docker26,
+    /// Pebble, Let's Encrypt's ACME server for tests.
+    Pebble,
+    /// `MinIO`, an S3 server.
+    S3,
+    /// The reference image registry.
+    Registry,
+    /// The firewall ufw.
+    Ufw,
     /// nginx, to be measured against.
     Nginx,
     /// `HAProxy`, to be measured against.
@@ -59,11 +71,11 @@ pub(crate) enum Need {
 pub(crate) fn provide(need: Need) -> Done {
     match need {
         Need::Docker => docker(),
-        Need::Skiff => skiff(),
         Need::Shop => image::shop(),
         Need::Kubectl => installed("kubectl", "kubernetes-client"),
         Need::Clients => clients::common(),
-        Need::Fabric8 => clients::fabric8(),
+        Need::OldClients => clients::old(),
+        Need::Fabric8 => clients::spark(),
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),
@@ -73,24 +85,25 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Curl => installed("curl", "curl"),
         Need::Hosts => hosts(),
         Need::Network => network(),
+        Need::Nodes => nodes(),
+        Need::Docker26 => counterparts::docker("26", "trixie"),
+        Need::Pebble => counterparts::pebble(),
+        Need::S3 => counterparts::minio(),
+        Need::Registry => counterparts::registry(),
+        Need::Ufw => counterparts::ufw(),
         Need::Nginx => installed("nginx", "nginx-light"),
         Need::Haproxy => installed("haproxy", "haproxy"),
     }
 }
 
-/// The release binary, where everything that runs it looks for it.
+/// The release binary, for the demo and for long simulations.
 pub(crate) fn skiff_binary() -> PathBuf {
     shell::target_dir().join("release/skiff")
 }
 
-fn skiff() -> Done {
-    run(&mut cargo([
-        "build",
-        "--quiet",
-        "--release",
-        "--package",
-        "skiff",
-    ]))
+/// Builds [`skiff_binary`].
+pub(crate) fn build_skiff() -> Done {
+    run(cargo(["build", "--quiet", "--release"]).args(["--package", "skiff"]))
 }
 
 fn docker() -> Done {
@@ -182,6 +195,13 @@ fn hosts() -> Done {
     installed("nft", "nftables")
 }
 
+fn nodes() -> Done {
+    [Need::Hosts, Need::Docker, Need::Busybox, Need::Curl]
+        .into_iter()
+        .try_for_each(provide)?;
+    counterparts::docker("newest", "sid")
+}
+
 fn network() -> Done {
     root("connecting pods over the addresses of services")?;
     installed("nft", "nftables")
@@ -214,7 +234,7 @@ pub(crate) fn install(program: &str, package: &str) -> Done {
         .stdout(Stdio::null()))
 }
 
-fn on_path(program: &str) -> bool {
+pub(crate) fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // Root's tools are not on every login's path, but they can be run all the same.
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);

@@ -5,18 +5,8 @@ use skiff_tests::cluster::Cluster;
 use skiff_tests::given::BUSYBOX;
 
 #[test]
-fn oldest_kubectl() {
-    table("kubectl", "1.27");
-}
-
-#[test]
 fn newest_kubectl() {
     table("kubectl", "1.37");
-}
-
-#[test]
-fn helm_3() {
-    table("helm", "3.17");
 }
 
 #[test]
@@ -41,4 +31,18 @@ fn cluster() -> Cluster {
     let cluster = Cluster::dev(1);
     cluster.engine.busybox_image(BUSYBOX);
     cluster
+}
+
+mod full {
+    use super::table;
+
+    #[test]
+    fn oldest_kubectl() {
+        table("kubectl", "1.27");
+    }
+
+    #[test]
+    fn helm_3() {
+        table("helm", "3.17");
+    }
 }

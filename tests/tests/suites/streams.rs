@@ -35,7 +35,7 @@ fn sessions_work_with_every_client_and_survive_faults() {
         "mkdir -p tree/a; echo b >tree/a/b; head -c 3000001 /dev/urandom >tree/noise",
     );
     for client in CLIENTS {
-        for row in include_str!("../clients/streams.txt").lines().skip(1) {
+        for row in include_str!("../../clients/streams.txt").lines().skip(1) {
             scene.row(client, row);
         }
     }

@@ -1,6 +1,5 @@
 //! The simulator's net has no holes: each mistake that servers, agents or clients could make is noticed within two
 //! hundred seeds, by a sentence that it violates. Seeds that once found something find nothing any more.
-//! The release binary does it, since a development build takes ten times as long.
 
 use std::process::Command;
 
@@ -17,7 +16,9 @@ const WATCHES: &str = "a watch shows every change once";
 
 /// `skiff sim` with a small cluster, for a short time.
 fn simulate(line: &str) -> Said {
-    let mut command = Command::new(binary());
+    // At a low priority it uses the time that the other suites spend waiting.
+    let mut command = Command::new("nice");
+    command.arg(binary());
     command.args(["sim", "--nodes", "5", "--seconds", "60"]);
     run(command.args(line.split_whitespace()))
 }
@@ -105,5 +106,34 @@ fn without_a_mistake_nothing_is_found() {
     ]);
     for line in lines {
         simulate(line).ok();
+    }
+}
+
+/// Seeds are always the same, so that a failure is never bad luck.
+fn seeds_find_nothing(workload: &str, seeds: &str) {
+    simulate(&format!("--workload {workload} --seeds {seeds}")).ok();
+}
+
+#[test]
+fn the_first_seeds_of_the_shop_find_nothing() {
+    seeds_find_nothing("shop", "1..41");
+}
+
+#[test]
+fn the_first_seeds_of_the_stack_find_nothing() {
+    seeds_find_nothing("stack", "501..541");
+}
+
+mod full {
+    use super::seeds_find_nothing;
+
+    #[test]
+    fn the_other_seeds_of_the_shop_find_nothing() {
+        seeds_find_nothing("shop", "41..501");
+    }
+
+    #[test]
+    fn the_other_seeds_of_the_stack_find_nothing() {
+        seeds_find_nothing("stack", "541..1001");
     }
 }

@@ -1,0 +1,44 @@
+//! The end-to-end suites, one module each. They share a binary so that the harness is linked once; nextest still runs
+//! each test in a process of its own. Tests in a module named `full` run only with `cargo xtask test --full`.
+
+mod access;
+mod authority;
+mod autoscaling;
+mod clients;
+mod clients_operators;
+mod compose;
+mod containment;
+mod dns;
+mod doors;
+mod faults_agent;
+mod faults_input;
+mod faults_server;
+mod fencing;
+mod full;
+mod gateway;
+mod gateway_agent;
+mod harness;
+mod identities;
+mod images;
+mod kubectl;
+mod kubectl_network;
+mod leaving;
+mod network_faults;
+mod network_hosts;
+mod network_policies;
+mod network_services;
+mod network_shared;
+mod partitions;
+mod pods;
+mod powerloss;
+mod recovery;
+mod rollouts;
+mod scheduling;
+mod servers;
+mod services;
+mod silence;
+mod simulation;
+mod streams;
+mod volumes;
+mod walk;
+mod workloads;
