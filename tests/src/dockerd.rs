@@ -8,7 +8,7 @@ use crate::docker::Engine;
 use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::skiff::run;
-use crate::{claim, wait};
+use crate::{claim, clients, wait};
 
 const UP_MAX: Duration = Duration::from_secs(60);
 
@@ -18,6 +18,46 @@ pub struct Dockerd {
     folder: tempfile::TempDir,
     /// The network namespace that it is in, if not this process's own.
     namespace: Option<PathBuf>,
+    version: Version,
+}
+
+/// Which Docker a daemon runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Version {
+    /// The newest that Debian has: 28 or later.
+    Newest,
+    /// Docker 26, from Debian 13.
+    V26,
+    /// The machine's own: 20.10 on Debian 12.
+    System,
+}
+
+impl Version {
+    /// What test hosts run unless the test chooses: `SKIFF_TEST_DOCKER`, or else the newest.
+    ///
+    /// # Panics
+    /// If the variable has an unknown value.
+    #[must_use]
+    pub fn from_env() -> Self {
+        let chosen = std::env::var("SKIFF_TEST_DOCKER").unwrap_or_default();
+        match chosen.as_str() {
+            "" | "newest" => Self::Newest,
+            "26" => Self::V26,
+            "system" => Self::System,
+            other => panic!("SKIFF_TEST_DOCKER={other}: expected `newest`, `26` or `system`"),
+        }
+    }
+
+    /// A `PATH` on which this version's dockerd and containerd come first.
+    fn path(self) -> String {
+        let path = std::env::var("PATH").unwrap_or_default();
+        let bin = match self {
+            Self::Newest => "docker-newest/bin",
+            Self::V26 => "docker-26/bin",
+            Self::System => return path,
+        };
+        format!("{}:{path}", clients::installed(bin).display())
+    }
 }
 
 /// What an Engine on a host finds there.
@@ -30,13 +70,13 @@ pub enum Forwarding {
 }
 
 impl Dockerd {
-    /// Starts one and waits until it answers.
+    /// Starts the machine's version and waits until it answers.
     ///
     /// # Panics
     /// Without root, or if it does not start.
     #[must_use]
     pub fn start() -> Self {
-        Self::start_in(None)
+        Self::start_in(None, Version::System)
     }
 
     /// Starts one on a host, with a bridge and packet rules of its own as on any machine.
@@ -44,17 +84,17 @@ impl Dockerd {
     /// # Panics
     /// Without root, or if it does not start.
     #[must_use]
-    pub fn on(hosts: &Hosts, number: usize, forwarding: Forwarding) -> Self {
+    pub fn on(hosts: &Hosts, number: usize, forwarding: Forwarding, version: Version) -> Self {
         let value = match forwarding {
             Forwarding::On => 1,
             Forwarding::Off => 0,
         };
         let set = format!("sysctl -qw net.ipv4.ip_forward={value}");
         let _nothing = hosts.ask(number, &set);
-        Self::start_in(Some(hosts.namespace_file(number)))
+        Self::start_in(Some(hosts.namespace_file(number)), version)
     }
 
-    fn start_in(namespace: Option<PathBuf>) -> Self {
+    fn start_in(namespace: Option<PathBuf>, version: Version) -> Self {
         // A socket's path must be short.
         let folder = tempfile::Builder::new()
             .prefix("eng")
@@ -67,11 +107,12 @@ impl Dockerd {
             let address = format!("10.96.{subnet}.1/24");
             run(Command::new("ip").args(["addr", "add", &address, "dev", &bridge])).ok();
         }
-        let process = launch(&folder, namespace.as_deref());
+        let process = launch(&folder, namespace.as_deref(), version);
         let dockerd = Self {
             process,
             folder,
             namespace,
+            version,
         };
         dockerd.wait();
         dockerd
@@ -104,21 +145,33 @@ impl Dockerd {
         self.process.kill();
         // Its containerd dies with it. Until that is reaped, the next start would take it for alive.
         std::fs::remove_file(self.folder.path().join("exec/containerd/containerd.pid")).ok();
-        self.process = launch(&self.folder, self.namespace.as_deref());
+        self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
     }
 
     /// From its next start on, its containers outlive it.
+    pub fn use_live_restore(&self) {
+        self.configure(r#"{"live-restore": true}"#);
+    }
+
+    /// Sets the `daemon.json` of its next start.
     ///
     /// # Panics
-    /// If its configuration cannot be written.
-    pub fn use_live_restore(&self) {
+    /// If it cannot be written.
+    pub fn configure(&self, json: &str) {
         let config = self.folder.path().join("daemon.json");
-        std::fs::write(config, r#"{"live-restore": true}"#).expect("write the configuration");
+        std::fs::write(config, json).expect("write the configuration");
+    }
+
+    /// Stops it and starts a version on the same data, as a package upgrade does.
+    pub fn restart_as(&mut self, version: Version) {
+        self.stop();
+        self.version = version;
+        self.start_again();
     }
 
     /// Starts it again on the same data.
     pub fn start_again(&mut self) {
-        self.process = launch(&self.folder, self.namespace.as_deref());
+        self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
         self.wait();
     }
 
@@ -162,7 +215,11 @@ fn bridge() -> String {
     format!("eng{:x}", std::process::id())
 }
 
-fn launch(folder: &tempfile::TempDir, namespace: Option<&std::path::Path>) -> Process {
+fn launch(
+    folder: &tempfile::TempDir,
+    namespace: Option<&std::path::Path>,
+    version: Version,
+) -> Process {
     let path = |name: &str| -> PathBuf { folder.path().join(name) };
     let config = path("daemon.json");
     if !config.exists() {
@@ -178,6 +235,9 @@ fn launch(folder: &tempfile::TempDir, namespace: Option<&std::path::Path>) -> Pr
             command
         }
     };
+    command.env("PATH", version.path());
+    // Docker 29 would refuse Debian 12's `docker` command otherwise.
+    command.env("DOCKER_MIN_API_VERSION", "1.24");
     command
         .arg("--host")
         .arg(format!("unix://{}", path("docker.sock").display()));

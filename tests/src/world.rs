@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, text};
 use crate::docker::Engine;
-use crate::dockerd::{Dockerd, Forwarding};
+use crate::dockerd::{Dockerd, Forwarding, Version};
 use crate::given::{self, BUSYBOX};
 use crate::hosts::Hosts;
 use crate::skiff::{Said, run};
@@ -93,7 +93,14 @@ impl World {
     /// If something of it does not start.
     #[must_use]
     pub fn new(hosts: Hosts, nodes: usize, flags: &[&str]) -> Self {
-        let mut world = Self::without_nodes(Cluster::server_on(hosts), nodes);
+        Self::with_versions(hosts, &vec![Version::from_env(); nodes], flags)
+    }
+
+    /// As [`World::new`], with one node for each version of Docker.
+    #[must_use]
+    pub fn with_versions(hosts: Hosts, versions: &[Version], flags: &[&str]) -> Self {
+        let nodes = versions.len();
+        let mut world = Self::with_engines(Cluster::server_on(hosts), versions);
         for number in 0..nodes {
             world.start_agent(number, flags);
         }
@@ -107,7 +114,13 @@ impl World {
     /// Engines on the first hosts of a cluster, and no agent yet.
     #[must_use]
     pub fn without_nodes(cluster: Cluster, count: usize) -> Self {
-        let engines = engines(cluster.hosts(), count);
+        Self::with_engines(cluster, &vec![Version::from_env(); count])
+    }
+
+    /// As [`World::without_nodes`], with one host for each version of Docker.
+    #[must_use]
+    pub fn with_engines(cluster: Cluster, versions: &[Version]) -> Self {
+        let engines = engines(cluster.hosts(), versions);
         Self { engines, cluster }
     }
 
@@ -230,19 +243,19 @@ impl Drop for World {
 }
 
 /// Engines on the first hosts, with the image of the tests' pods.
-fn engines(hosts: &Hosts, count: usize) -> Vec<Dockerd> {
-    let start = |number| {
+fn engines(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
+    let start = |number: usize| {
         // The second Engine finds a machine that does not forward yet, as most do.
         let forwarding = match number {
             1 => Forwarding::Off,
             _ => Forwarding::On,
         };
-        let engine = Dockerd::on(hosts, number, forwarding);
+        let engine = Dockerd::on(hosts, number, forwarding, versions[number]);
         engine.engine().busybox_image(BUSYBOX);
         engine
     };
     thread::scope(|scope| {
-        let starting: Vec<_> = (0..count)
+        let starting: Vec<_> = (0..versions.len())
             .map(|number| scope.spawn(move || start(number)))
             .collect();
         let started = starting.into_iter();

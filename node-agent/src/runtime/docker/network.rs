@@ -24,6 +24,15 @@ const STEP: Step = Step::CreateNetwork;
 const MTU: &str = "com.docker.network.driver.mtu";
 const BRIDGE: &str = "com.docker.network.bridge.name";
 const MASQUERADE: &str = "com.docker.network.bridge.enable_ip_masquerade";
+const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+
+/// The gateway mode in which Docker 28 and later lets other hosts reach containers by their own addresses.
+const UNPROTECTED: &str = "nat-unprotected";
+/// The API version of Docker 28.0, which introduced that mode.
+const UNPROTECTED_SINCE: (u32, u32) = (1, 48);
+
+/// The bridge driver's options.
+type Options = HashMap<String, String>;
 
 /// Proof that the network was there.
 #[derive(Clone, Debug)]
@@ -51,15 +60,17 @@ pub(super) async fn ensure(
     owner: &Owner,
     wanted: &NetworkSpec,
 ) -> Result<Ready, RuntimeError> {
-    if let Some(ready) = settle(docker, owner, wanted).await? {
+    let version = within(STEP, Subject::Engine, PREPARE_TIMEOUT, docker.version()).await?;
+    let options = options(owner, wanted, &version.api_version.unwrap_or_default());
+    if let Some(ready) = settle(docker, owner, wanted, &options).await? {
         return Ok(ready);
     }
-    let create = docker.create_network(request(owner, wanted));
+    let create = docker.create_network(request(owner, wanted, &options));
     within(STEP, Subject::Engine, PREPARE_TIMEOUT, create).await?;
     let found = list(docker, owner).await?;
     let made = found
         .into_iter()
-        .find(|network| fit(owner, wanted, network) == Fit::Same);
+        .find(|network| fit(wanted, &options, network) == Fit::Same);
     made.and_then(|network| ready(owner, wanted, network))
         .ok_or_else(|| RuntimeError::Refused {
             step: STEP,
@@ -75,11 +86,12 @@ async fn settle(
     docker: &Docker,
     owner: &Owner,
     wanted: &NetworkSpec,
+    options: &Options,
 ) -> Result<Option<Ready>, RuntimeError> {
     let mut kept: Option<Network> = None;
     for network in list(docker, owner).await? {
         let id = network.id.clone().unwrap_or_default();
-        match fit(owner, wanted, &network) {
+        match fit(wanted, options, &network) {
             Fit::Same if kept.is_none() => kept = Some(network),
             Fit::Same | Fit::Usable => match remove(docker, &id).await {
                 Ok(()) => {}
@@ -132,7 +144,7 @@ async fn cut_off(docker: &Docker, id: &str) -> Result<(), RuntimeError> {
     Ok(())
 }
 
-fn request(owner: &Owner, wanted: &NetworkSpec) -> NetworkCreateRequest {
+fn request(owner: &Owner, wanted: &NetworkSpec, options: &Options) -> NetworkCreateRequest {
     NetworkCreateRequest {
         name: owner.network(),
         driver: Some("bridge".to_owned()),
@@ -145,20 +157,27 @@ fn request(owner: &Owner, wanted: &NetworkSpec) -> NetworkCreateRequest {
             }]),
             ..Ipam::default()
         }),
-        options: Some(options(owner, wanted)),
+        options: Some(options.clone()),
         ..NetworkCreateRequest::default()
     }
 }
 
-fn options(owner: &Owner, wanted: &NetworkSpec) -> HashMap<String, String> {
-    HashMap::from([
+fn options(owner: &Owner, wanted: &NetworkSpec, api_version: &str) -> Options {
+    let mut options = HashMap::from([
         (MTU.to_owned(), wanted.mtu.to_string()),
         (BRIDGE.to_owned(), owner.bridge()),
         (MASQUERADE.to_owned(), "false".to_owned()),
-    ])
+    ]);
+    // Docker 27 rejects the mode. Older versions list it without applying it, even after an upgrade.
+    let version = api_version.split_once('.');
+    let version = version.and_then(|(major, minor)| major.parse().ok().zip(minor.parse().ok()));
+    if version >= Some(UNPROTECTED_SINCE) {
+        options.insert(GATEWAY_MODE.to_owned(), UNPROTECTED.to_owned());
+    }
+    options
 }
 
-fn fit(owner: &Owner, wanted: &NetworkSpec, found: &Network) -> Fit {
+fn fit(wanted: &NetworkSpec, options: &Options, found: &Network) -> Fit {
     let ranges = found.ipam.as_ref().and_then(|ipam| ipam.config.as_ref());
     let subnets = ranges.into_iter().flatten().map(|range| &range.subnet);
     if !subnets.eq([&Some(wanted.subnet.to_string())]) {
@@ -166,11 +185,10 @@ fn fit(owner: &Owner, wanted: &NetworkSpec, found: &Network) -> Fit {
     }
     let found = found.options.clone().unwrap_or_default();
     let is_as_wanted = |(key, value): (&String, &String)| found.get(key) == Some(value);
-    let wanted = options(owner, wanted);
     // Whatever the bridge is called and translates, the packet rules would not know it.
-    let named = |key: &str| found.get(key) == wanted.get(key);
+    let named = |key: &str| found.get(key) == options.get(key);
     match () {
-        () if wanted.iter().all(is_as_wanted) => Fit::Same,
+        () if options.iter().all(is_as_wanted) => Fit::Same,
         () if named(BRIDGE) && named(MASQUERADE) => Fit::Usable,
         () => Fit::Wrong,
     }
@@ -209,14 +227,15 @@ mod tests {
 
     #[test]
     fn a_network_is_kept_only_if_pods_can_live_with_it() {
-        let made = |spec: &NetworkSpec| {
-            let request = request(&owner(), spec);
+        let made_on = |spec: &NetworkSpec, api_version| {
+            let request = request(&owner(), spec, &options(&owner(), spec, api_version));
             Network {
                 ipam: request.ipam,
                 options: request.options,
                 ..Network::default()
             }
         };
+        let made = |spec: &NetworkSpec| made_on(spec, "1.51");
         let wanted = spec("10.42.3.0/24", 1500);
         let mut foreign = made(&wanted);
         foreign.options = None;
@@ -232,11 +251,33 @@ mod tests {
                 made(&spec("10.42.4.0/24", 1500)),
                 Fit::Wrong,
             ),
+            ("made on Docker 26", made_on(&wanted, "1.45"), Fit::Usable),
             ("made by an older agent", foreign, Fit::Wrong),
             ("no range at all", Network::default(), Fit::Wrong),
         ];
+        let options = options(&owner(), &wanted, "1.51");
         for (case, network, expected) in cases {
-            assert_eq!(fit(&owner(), &wanted, &network), expected, "{case}");
+            assert_eq!(fit(&wanted, &options, &network), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn the_gateway_mode_is_set_from_docker_28_on() {
+        let cases = [
+            ("1.41", false),
+            ("1.47", false),
+            ("1.48", true),
+            ("1.100", true),
+            ("2.0", true),
+            ("", false),
+        ];
+        for (api_version, expected) in cases {
+            let options = options(&owner(), &spec("10.42.3.0/24", 1500), api_version);
+            assert_eq!(
+                options.contains_key(GATEWAY_MODE),
+                expected,
+                "{api_version}"
+            );
         }
     }
 }
