@@ -290,7 +290,6 @@ mod tests {
         ImageInfo {
             summary,
             user: user.into(),
-            has_command: true,
         }
     }
 }

@@ -15,6 +15,7 @@ mod exits;
 mod files;
 mod ground;
 mod image;
+mod incomplete;
 mod left;
 mod list;
 mod logs;
@@ -177,7 +178,8 @@ impl DockerRuntime {
     }
 }
 
-/// A client for the Engine behind a socket.
+/// A client for the Engine behind a socket. bollard leaves the API version out of its requests, so each Engine answers
+/// in its own newest one: requests must spell out every option whose default has changed since 20.10.
 fn open(host: &str) -> Result<Docker, RuntimeError> {
     let path = host.strip_prefix("unix://").unwrap_or(host);
     if !path.starts_with('/') {
@@ -422,6 +424,9 @@ impl Runtime for DockerRuntime {
     }
 
     fn events(&self) -> Answers<Wake> {
+        // Events are subscribed to again after Docker has restarted. It may be another version then, which needs
+        // another network: the next sandbox recreates it if no pod has survived.
+        self.ground.forget();
         events::events(&self.docker, &self.owner)
     }
 

@@ -157,6 +157,4 @@ pub struct ImageInfo {
     pub summary: ImageSummary,
     /// The user it asks to run as, as the image writes it: `""`, `1000`, `app`, `1000:1000`.
     pub user: String,
-    /// Whether the image says what to run. Without that, and without a command, nothing can start.
-    pub has_command: bool,
 }

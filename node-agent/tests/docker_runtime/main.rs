@@ -604,10 +604,7 @@ async fn images_are_found_or_said_to_be_missing() {
         .await
         .unwrap()
         .expect("the rig's image");
-    assert!(
-        info.summary.names.contains(&rig.image) && !info.has_command,
-        "{info:?}"
-    );
+    assert!(info.summary.names.contains(&rig.image), "{info:?}");
     let stock = rig.runtime.images().await.unwrap();
     assert!(stock.images.contains(&info.summary));
     assert!(rig.runtime.disk().await.unwrap().total_bytes > 0);

@@ -261,6 +261,14 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
         .source
         .to_str()
         .ok_or_else(|| refused(format!("the path {} is not UTF-8", mount.source.display())))?;
+    // Since Docker 25 the mounts below a read-only one are read-only too, unless this is set. For
+    // `recursiveReadOnly` the agent has made them so in `source` already.
+    let non_recursive = (mount.read_only && mount.driver.is_none()).then_some(true);
+    let bind = MountBindOptions {
+        propagation: propagation(mount.propagation),
+        read_only_non_recursive: non_recursive,
+        ..MountBindOptions::default()
+    };
     Ok(EngineMount {
         // As a bind mount of the `Mounts` kind: a missing source is an error, not a new directory.
         typ: Some(if mount.driver.is_some() {
@@ -272,10 +280,7 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
         source: Some(source.to_owned()),
         target: Some(mount.target.clone()),
         read_only: Some(mount.read_only),
-        bind_options: propagation(mount.propagation).map(|mode| MountBindOptions {
-            propagation: Some(mode),
-            ..MountBindOptions::default()
-        }),
+        bind_options: Some(bind).filter(|bind| *bind != MountBindOptions::default()),
         ..EngineMount::default()
     })
 }

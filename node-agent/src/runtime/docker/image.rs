@@ -15,6 +15,7 @@ use serde_json::json;
 use skiff_api::image::ImageName;
 
 use super::error::{Subject, classify, within};
+use super::incomplete;
 use crate::runtime::{Credentials, ImageInfo, ImageSummary, Progress, RuntimeError, Step};
 
 /// Looking at an image reads the Engine's memory.
@@ -35,6 +36,7 @@ pub(super) async fn inspect(
             Err(Error::DockerResponseServerError {
                 status_code: 404, ..
             }) => Ok(None),
+            Err(Error::JsonDataError { .. }) => incomplete::inspect(docker, image).await.map(Some),
             other => other.map(Some),
         }
     };
@@ -173,7 +175,6 @@ fn split(image: &str) -> (&str, &str) {
 
 fn info(image: ImageInspect) -> ImageInfo {
     let config = image.config.unwrap_or_default();
-    let given = |command: Option<Vec<String>>| command.is_some_and(|command| !command.is_empty());
     let mut names = image.repo_tags.unwrap_or_default();
     names.extend(image.repo_digests.unwrap_or_default());
     ImageInfo {
@@ -183,7 +184,6 @@ fn info(image: ImageInspect) -> ImageInfo {
             size_bytes: size(image.size.unwrap_or_default()),
         },
         user: config.user.unwrap_or_default(),
-        has_command: given(config.entrypoint) || given(config.cmd),
     }
 }
 

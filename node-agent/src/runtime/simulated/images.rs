@@ -130,7 +130,6 @@ fn info(image: &str, user: &str) -> ImageInfo {
     ImageInfo {
         summary: summary(image),
         user: user.to_owned(),
-        has_command: true,
     }
 }
 

@@ -214,7 +214,8 @@ fn every_wish_reaches_the_engine() {
                 }];
             },
             "/HostConfig/Mounts",
-            json!([{ "Type": "bind", "Source": "/h", "Target": "/c", "ReadOnly": true }]),
+            json!([{ "Type": "bind", "Source": "/h", "Target": "/c", "ReadOnly": true,
+                "BindOptions": { "ReadOnlyNonRecursive": true } }]),
         ),
         (
             "mounts that appear later",

@@ -1,0 +1,66 @@
+//! Inspects an image that Docker runs but does not describe.
+//!
+//! The containerd image store does not download a layer that it has already unpacked from another
+//! compression. Before Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty
+//! configuration. Taking that at face value would run the image as root where a pod sets only
+//! `runAsGroup`, so its user is read from a container that is created and never started.
+
+use bollard::Docker;
+use bollard::errors::Error;
+use bollard::models::{ContainerCreateBody, HostConfig, ImageConfig, ImageInspect};
+use bollard::query_parameters::{
+    CreateContainerOptionsBuilder, ListImagesOptionsBuilder, RemoveContainerOptionsBuilder,
+};
+use tokio::sync::Mutex;
+
+/// Always the same, so that a container left by an interrupted inspection is removed by the next one.
+const NAME: &str = "skiff-image-inspection";
+
+/// Held while the name is in use.
+static IN_USE: Mutex<()> = Mutex::const_new(());
+
+/// The image's id, names, size and user.
+pub(super) async fn inspect(docker: &Docker, image: &str) -> Result<ImageInspect, Error> {
+    let _in_use = IN_USE.lock().await;
+    remove(docker, NAME).await?;
+    let options = CreateContainerOptionsBuilder::default().name(NAME).build();
+    let body = ContainerCreateBody {
+        image: Some(image.to_owned()),
+        // Docker requires a command, and the image may have none.
+        entrypoint: Some(vec!["/".to_owned()]),
+        host_config: Some(HostConfig {
+            network_mode: Some("none".to_owned()),
+            ..HostConfig::default()
+        }),
+        ..ContainerCreateBody::default()
+    };
+    let id = docker.create_container(Some(options), body).await?.id;
+    let container = docker.inspect_container(&id, None).await;
+    remove(docker, &id).await?;
+    let container = container?;
+    let options = ListImagesOptionsBuilder::default().digests(true).build();
+    let mut images = docker.list_images(Some(options)).await?.into_iter();
+    let listed = images.find(|one| Some(&one.id) == container.image.as_ref());
+    let listed = listed.unwrap_or_default();
+    Ok(ImageInspect {
+        id: container.image,
+        repo_tags: Some(listed.repo_tags),
+        repo_digests: Some(listed.repo_digests),
+        size: Some(listed.size),
+        config: Some(ImageConfig {
+            user: container.config.and_then(|config| config.user),
+            ..ImageConfig::default()
+        }),
+        ..ImageInspect::default()
+    })
+}
+
+async fn remove(docker: &Docker, container: &str) -> Result<(), Error> {
+    let options = RemoveContainerOptionsBuilder::default().v(true).build();
+    match docker.remove_container(container, Some(options)).await {
+        Err(Error::DockerResponseServerError {
+            status_code: 404, ..
+        }) => Ok(()),
+        other => other,
+    }
+}
