@@ -5,9 +5,12 @@
 //! catalog. Each part goes on by itself and tells in [`NetworkState`] how it is. Pods wait for
 //! nothing but the bridge, and those that a network policy selects for their rules.
 
+mod accept;
 mod bridge;
+mod firewall;
 pub(crate) mod forward;
 mod isolation;
+mod program;
 mod rules;
 pub(crate) mod settings;
 mod state;
@@ -77,7 +80,7 @@ impl Network {
             let rules = rules::keep(&self, &settings);
             tokio::join!(self.routes(&settings), rules, forward, following);
         };
-        tokio::join!(bridge::keep(&self), rest);
+        tokio::join!(bridge::keep(&self), firewall::watch(&self), rest);
     }
 
     async fn routes(&self, settings: &Settings) {

@@ -20,6 +20,7 @@ pub mod registry;
 pub mod skiff;
 pub mod slowdisk;
 pub mod steady;
+pub mod ufw;
 pub mod upstream;
 pub mod wait;
 pub mod world;

@@ -233,12 +233,15 @@ impl Drop for World {
         for number in 0..self.nodes() {
             self.cluster.agent(&format!("n{number}")).kill();
         }
-        for engine in &self.engines {
-            let engine = engine.engine();
-            if engine.docker(&["version"]).result().is_ok() {
-                engine.kill(&engine.containers(&[], false));
+        thread::scope(|scope| {
+            for engine in self.engines.iter().map(Dockerd::engine) {
+                scope.spawn(move || {
+                    if engine.docker(&["version"]).result().is_ok() {
+                        engine.kill(&engine.containers(&[], false));
+                    }
+                });
             }
-        }
+        });
     }
 }
 

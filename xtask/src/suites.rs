@@ -27,6 +27,8 @@ pub(crate) const SUITES: &[Suite] = &[
     ("gateway", &[Docker, Kubectl, Pebble]),
     ("gateway_agent", &[Docker, Kubectl, Curl]),
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondEngine]),
+    ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
+    ("hosts_docker::full", &[Docker26]),
     ("identities", &[Docker]),
     ("images", &[Docker, Busybox, Registry]),
     ("kubectl", &[Docker, Busybox, Kubectl]),

@@ -20,6 +20,8 @@ pub enum Part {
     Rules,
     /// The machine's readiness to forward packets.
     Forwarding,
+    /// Another program's firewall rules that are known to drop pod traffic.
+    Firewall,
 }
 
 /// How the network is.
@@ -64,6 +66,7 @@ impl NetworkState {
             Some(Part::Routes) => "RoutesMissing",
             Some(Part::Rules) => "RulesMissing",
             Some(Part::Forwarding) => "ForwardingOff",
+            Some(Part::Firewall) => "FirewallBlocksPods",
         };
         (true, reason, all.join("; "))
     }

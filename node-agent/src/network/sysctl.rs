@@ -1,7 +1,9 @@
 //! Kernel settings that pods' packets need, in the network namespace of this process.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use super::program;
 
 /// Packets go from link to link. Without it no pod reaches anything beyond its node.
 pub(super) const FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
@@ -9,6 +11,28 @@ pub(super) const FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 /// Packets between pods of one node pass the packet rules too, or answers of a service would come
 /// from the wrong address. There only where the kernel has that part of bridges.
 pub(super) const BRIDGED: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
+
+/// Loads the kernel module that provides `setting`, unless that exists. Docker does not since 27.3.
+pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>) {
+    if setting.exists() {
+        return;
+    }
+    let loaded = match modprobe {
+        Some(modprobe) => {
+            let loaded = program::run(&modprobe, &["br_netfilter"]).await;
+            loaded.map_err(|error| error.to_string())
+        }
+        None => Err("modprobe is not installed (on Debian: apt-get install kmod)".to_owned()),
+    };
+    match loaded {
+        Ok(_) => tracing::info!("loaded the kernel module br_netfilter"),
+        Err(error) => tracing::warn!(
+            error,
+            "cannot load the kernel module br_netfilter; without it network policies do not apply \
+             between pods of this node"
+        ),
+    }
+}
 
 /// Turns on what is off, of the settings that the kernel has.
 ///
@@ -36,6 +60,23 @@ fn turn_on(path: &str) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn br_netfilter_is_loaded_where_it_is_missing() {
+        let dir = tempfile::tempdir().unwrap();
+        let (setting, calls) = (dir.path().join("setting"), dir.path().join("calls"));
+        let modprobe = dir.path().join("modprobe");
+        // Written by another process: one of our own threads could still hold the file open when it is run.
+        let write = "printf '#!/bin/sh\\necho $1 >>%s\\n' \"$1\" >\"$0\"; chmod +x \"$0\"";
+        let mut shell = tokio::process::Command::new("sh");
+        shell.args(["-c", write]).args([&modprobe, &calls]);
+        assert!(shell.status().await.unwrap().success());
+        load_br_netfilter(&setting, None).await;
+        load_br_netfilter(&setting, Some(modprobe.clone())).await;
+        fs::write(&setting, "1").unwrap();
+        load_br_netfilter(&setting, Some(modprobe)).await;
+        assert_eq!(fs::read_to_string(calls).unwrap(), "br_netfilter\n");
+    }
 
     #[test]
     fn what_was_turned_off_is_turned_on_again() {

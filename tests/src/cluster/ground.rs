@@ -61,25 +61,19 @@ pub(super) fn forget_network(instance: &str, pods: &str) {
         // Another test may have removed it as an abandoned one's.
         fs::remove_file(note.path()).unwrap_or_default();
     }
-    for end in ["-s", "-d"] {
-        let rule = [
-            "-w",
-            "5",
-            "-D",
-            "DOCKER-USER",
-            end,
-            pods,
-            "-m",
-            "comment",
-            "--comment",
-            "skiff-pods",
-            "-j",
-            "ACCEPT",
-        ];
-        while Command::new("iptables")
-            .args(rule)
-            .output()
-            .is_ok_and(|output| output.status.success())
-        {}
+    for table in ["filter", "raw"] {
+        let iptables = |args: &[&str]| {
+            let mut command = Command::new("iptables");
+            let output = command.args(["-w", "5", "-t", table]).args(args).output();
+            output.map(|output| output.stdout).unwrap_or_default()
+        };
+        let listed = iptables(&["-S"]);
+        for rule in String::from_utf8_lossy(&listed).lines() {
+            let mut words: Vec<&str> = rule.split(' ').collect();
+            if words.contains(&pods) && words.contains(&"skiff-pods") {
+                words[0] = "-D";
+                iptables(&words);
+            }
+        }
     }
 }

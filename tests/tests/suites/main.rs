@@ -18,6 +18,7 @@ mod full;
 mod gateway;
 mod gateway_agent;
 mod harness;
+mod hosts_docker;
 mod identities;
 mod images;
 mod kubectl;

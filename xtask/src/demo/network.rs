@@ -1,7 +1,6 @@
 //! What the demo's agents leave to the kernel, as agents do for pods that run on without them.
 
 use std::fs;
-use std::process::Command;
 
 use crate::shell::{Done, Failure, command, read};
 
@@ -37,24 +36,13 @@ pub(super) fn forget(nodes: &[&str]) -> Done {
             })?;
         }
     }
-    for end in ["-s", "-d"] {
-        // Until it is not there: fails where the Engine makes no rules, too.
-        while read(
-            Command::new("iptables")
-                .args(["-w", "5", "-D", "DOCKER-USER"])
-                .args([
-                    end,
-                    PODS,
-                    "-m",
-                    "comment",
-                    "--comment",
-                    "skiff-pods",
-                    "-j",
-                    "ACCEPT",
-                ]),
-        )
-        .is_ok()
-        {}
+    for table in ["filter", "raw"] {
+        let iptables = || command("iptables", ["-w", "5", "-t", table]);
+        let listed = read(iptables().arg("-S")).unwrap_or_default();
+        let rules = listed.lines().filter_map(|line| line.strip_prefix("-A "));
+        for rule in rules.filter(|rule| rule.contains(PODS) && rule.contains("skiff-pods")) {
+            read(iptables().arg("-D").args(rule.split(' ')))?;
+        }
     }
     Ok(())
 }

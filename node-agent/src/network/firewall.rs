@@ -1,0 +1,129 @@
+//! Reports firewall setups that are known to drop pod traffic from other nodes.
+//!
+//! Both are nftables tables of other programs. No rule of ours can override a drop there, so the
+//! node's condition names the remedy.
+
+use std::path::Path;
+use std::time::Duration;
+
+use super::state::{self, Part};
+use super::{Network, program};
+
+/// Such a setup changes when an administrator changes it; each look starts `nft` twice.
+const RECHECK: Duration = Duration::from_secs(30);
+
+const OLD_NETWORK: &str = "Docker's nftables backend drops traffic from other nodes, because the pod network was \
+    created before Docker 28 or by an older Skiff: drain and reboot this node, which recreates the network";
+
+const FIREWALLD: &str = "firewalld rejects traffic from other nodes to pods: upgrade Docker to 27 or later, or run \
+    `firewall-cmd --permanent --new-policy docker-forwarding`, then `firewall-cmd --permanent --policy \
+    docker-forwarding` with each of `--add-ingress-zone ANY`, `--add-egress-zone docker` and `--set-target ACCEPT`, \
+    then `firewall-cmd --reload`";
+
+/// Looks for as long as it is polled.
+pub(super) async fn watch(network: &Network) {
+    let Some(nft) = program::find("nft") else {
+        return;
+    };
+    let (mut shown, mut catalog) = (network.state.subscribe(), network.catalog.clone());
+    let mut known = None;
+    loop {
+        // A single node is not affected.
+        if catalog
+            .wait_for(|all| all.nodes().count() > 1)
+            .await
+            .is_err()
+        {
+            return;
+        }
+        let ready = shown.wait_for(|state| state.network.is_some()).await;
+        let Some(made) = ready.ok().and_then(|state| state.network.clone()) else {
+            return;
+        };
+        let why = look(&nft, &made.bridge).await;
+        if let Some(why) = why.filter(|_| why != known) {
+            tracing::warn!("{why}");
+        }
+        known = why;
+        state::trouble(&network.state, Part::Firewall, why.map(str::to_owned));
+        tokio::time::sleep(RECHECK).await;
+    }
+}
+
+async fn look(nft: &Path, bridge: &str) -> Option<&'static str> {
+    let chain = format!("filter-forward-in__{bridge}");
+    let docker = program::run(nft, &["list", "chain", "ip", "docker-bridges", &chain]).await;
+    let chains = program::run(nft, &["list", "chains", "inet"]).await;
+    verdict(&docker.unwrap_or_default(), &chains.unwrap_or_default())
+}
+
+/// What is wrong, by Docker's chain for traffic into the bridge and by the chains of the family `inet`.
+fn verdict(docker: &str, chains: &str) -> Option<&'static str> {
+    if docker.contains("UNPUBLISHED PORT DROP") {
+        return Some(OLD_NETWORK);
+    }
+    let mut tables = chains.split("table inet ");
+    let firewalld = tables.find(|table| table.starts_with("firewalld {"))?;
+    // firewalld has chains only for the zones and policies in use. A policy that filters forwarded traffic, or the
+    // zone `trusted`, may well admit the other nodes.
+    let mut names = firewalld
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("chain filter_FWD_"));
+    let is_open = names.any(|name| name.starts_with("policy_") || name.starts_with("trusted "));
+    (firewalld.contains("chain filter_FWD_docker ") && !is_open).then_some(FIREWALLD)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_known_to_drop_is_reported() {
+        let table = |name: &str, zones: &[&str]| {
+            let chains = zones
+                .iter()
+                .map(|zone| format!("\tchain filter_FWD_{zone} {{\n\t}}\n"));
+            format!("table inet {name} {{\n{}}}\n", chains.collect::<String>())
+        };
+        let firewalld = |zones: &[&str]| table("firewalld", zones) + &table("other", &["trusted"]);
+        let protected = r#"counter packets 0 bytes 0 drop comment "UNPUBLISHED PORT DROP""#;
+        let unprotected = r#"counter packets 0 bytes 0 accept comment "UNPROTECTED""#;
+        let cases = [
+            ("no nftables", "", String::new(), None),
+            ("a new network", unprotected, String::new(), None),
+            (
+                "an old network",
+                protected,
+                String::new(),
+                Some(OLD_NETWORK),
+            ),
+            (
+                "firewalld with Docker 26",
+                "",
+                firewalld(&["public", "docker"]),
+                Some(FIREWALLD),
+            ),
+            (
+                "with Docker 27",
+                "",
+                firewalld(&["docker", "policy_docker-forwarding"]),
+                None,
+            ),
+            (
+                "with a trusted interface",
+                "",
+                firewalld(&["docker", "trusted"]),
+                None,
+            ),
+            (
+                "another program's table",
+                "",
+                table("other", &["docker"]),
+                None,
+            ),
+        ];
+        for (case, docker, chains, expected) in cases {
+            assert_eq!(verdict(docker, &chains), expected, "{case}");
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Skiff on the hosts that people have: current and mixed versions of Docker, upgrades of Docker under a running
+//! node, the containerd image store, and ufw.
+
+use std::thread;
+
+use serde_json::{Value, json};
+use skiff_tests::cluster::{Cluster, PODS_MAX, condition, text};
+use skiff_tests::dockerd::Version;
+use skiff_tests::given::{self, BUSYBOX, FOREVER};
+use skiff_tests::hosts::Hosts;
+use skiff_tests::registry::{PASSWORD, Registry};
+use skiff_tests::ufw::Ufw;
+use skiff_tests::wait;
+use skiff_tests::world::{Asker, PORT, Pod, World, echo};
+
+const GATEWAY: &str = "--gateway=0.0.0.0:8090";
+/// What docs/machine.md says must be open: the API, the gateway and VXLAN.
+const ALLOWED: [&str; 2] = ["6443,8090/tcp", "8472/udp"];
+/// The host that is not a node.
+const OUTSIDE: Asker<'_> = Asker::Host(3);
+
+const GATEWAY_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv4";
+
+#[test]
+fn the_shop_works_across_hosts_with_ufw() {
+    let shop = Shop::open([Version::from_env(); 3]);
+    shop.works();
+    shop.firewalls[0].run("reload");
+    shop.works();
+}
+
+/// The demo's shop on three nodes with ufw. `n2` is behind a router, and so reached by VXLAN.
+struct Shop {
+    world: World,
+    firewalls: Vec<Ufw>,
+    /// One on each node.
+    askers: Vec<Pod>,
+    node_port: Value,
+}
+
+impl Shop {
+    fn open(versions: [Version; 3]) -> Self {
+        let hosts = Hosts::with_far(4, 2);
+        let firewalls = thread::scope(|scope| {
+            let hosts = &hosts;
+            let enabling =
+                [0, 1, 2].map(|host| scope.spawn(move || Ufw::enable(hosts, host, &ALLOWED)));
+            enabling.map(|one| one.join().expect("ufw is enabled"))
+        });
+        let mut world = World::with_engines(Cluster::server_on(hosts), &versions);
+        (0..3).for_each(|node| world.start_agent(node, &[GATEWAY]));
+        world.cluster.wait_for_nodes(3);
+        world.cluster.skiff("image load skiff/shop:v1").ok();
+        use_an_older_skiffs_network(&mut world, 1);
+        world.cluster.wait_for_nodes(3);
+        (0..3).for_each(|node| world.create_pod("default", node, echo(&format!("p{node}"))));
+        let mut on_host = echo("on-host");
+        on_host["spec"]["hostNetwork"] = json!(true);
+        world.create_pod("default", 0, on_host);
+        world.cluster.skiff("apply -f manifests/shop").ok();
+        create_service(&world, "default", "on-host", "on-host");
+        Self {
+            node_port: create_service(&world, "shop", "cart-port", "cart"),
+            askers: world.pods(),
+            world,
+            firewalls: firewalls.into(),
+        }
+    }
+
+    fn works(&self) {
+        let (world, cluster) = (&self.world, &self.world.cluster);
+        let fronts = cluster.wait_for_pods("shop", "app=front", 3);
+        // There is one cart, so two of the three ways to it cross to another node.
+        let service = cluster.api().get("/api/v1/namespaces/shop/services/cart");
+        let (service, cart) = (text(&service["spec"]["clusterIP"]), r#""service":"cart""#);
+        for (node, pod) in self.askers.iter().enumerate() {
+            let (pod, host) = (Asker::Pod(pod), world.hosts().address(node));
+            for other in &self.askers {
+                let url = format!("{}:{PORT}/cgi-bin/name", other.address);
+                answers(world, "pod to pod", pod, &url, &other.name);
+            }
+            answers(world, "Service", pod, &format!("{service}/version"), cart);
+            answers(
+                world,
+                "DNS",
+                pod,
+                "cart.shop.svc.cluster.local./version",
+                cart,
+            );
+            let url = format!("{host}:{}/version", self.node_port);
+            answers(world, "node port", OUTSIDE, &url, cart);
+            answers(
+                world,
+                "Ingress",
+                OUTSIDE,
+                &format!("{host}:8090/cart/ann"),
+                cart,
+            );
+            network_is_available(world, node);
+        }
+        let first = Asker::Pod(&self.askers[0]);
+        for front in fronts {
+            let url = format!("{}:8080/", text(&front["status"]["podIP"]));
+            for neighbour in ["user", "cart", "payment", "order"] {
+                let signature = format!(r#""service":"{neighbour}""#);
+                answers(world, "a front's neighbour", first, &url, &signature);
+            }
+        }
+        let url = "on-host.default.svc.cluster.local./cgi-bin/who";
+        answers(
+            world,
+            "a Service on the node itself",
+            first,
+            url,
+            &self.askers[0].address,
+        );
+        let closed = format!("http://{}:{PORT}/cgi-bin/who", world.hosts().address(0));
+        let answer = world.curl_with(OUTSIDE, &["--max-time", "1", &closed]);
+        assert!(answer.said().is_err(), "ufw still guards the host");
+    }
+}
+
+/// Replaces a node's network with one without a gateway mode. A container on it keeps the agent from recreating it.
+fn use_an_older_skiffs_network(world: &mut World, node: usize) {
+    let engine = world.engine(node);
+    let old = wait::until("the node has a network", PODS_MAX, || network(world, node));
+    world.cluster.agent(&format!("n{node}")).kill();
+    let (name, subnet) = (
+        text(&old["Name"]),
+        text(&old["IPAM"]["Config"][0]["Subnet"]),
+    );
+    let mut args = ["network", "create", &name, "--subnet", &subnet]
+        .map(str::to_owned)
+        .to_vec();
+    for (flag, field) in [("--label", "Labels"), ("--opt", "Options")] {
+        let entries = old[field].as_object().expect("a map").iter();
+        let entries = entries.filter(|(key, _)| *key != GATEWAY_MODE);
+        args.extend(entries.map(|(key, value)| format!("{flag}={key}={}", text(value))));
+    }
+    engine.docker(&["network", "rm", &name]).ok();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    engine.docker(&args).ok();
+    engine
+        .docker(&["run", "--detach", "--network", &name, BUSYBOX])
+        .ok();
+    world.start_agent(node, &[GATEWAY]);
+}
+
+/// A node's network, as Docker describes it.
+fn network(world: &World, node: usize) -> Result<Value, String> {
+    let (engine, label) = (
+        world.engine(node),
+        format!("label={}", world.cluster.instance()),
+    );
+    let id = engine
+        .docker(&["network", "ls", "--quiet", "--filter", &label])
+        .result()?;
+    let found = engine.docker(&["network", "inspect", "--format", "{{json .}}", id.trim()]);
+    serde_json::from_str(&found.result()?).map_err(|error| error.to_string())
+}
+
+/// Creates a Service for the pods of an app, and returns its node port.
+fn create_service(world: &World, namespace: &str, name: &str, app: &str) -> Value {
+    let service = json!({"metadata": {"name": name}, "spec": {"type": "NodePort", "selector": {"app": app},
+        "ports": [{"port": 80, "targetPort": PORT}]}});
+    let path = format!("/api/v1/namespaces/{namespace}/services");
+    world.cluster.api().create(&path, &service)["spec"]["ports"][0]["nodePort"].take()
+}
+
+fn answers(world: &World, what: &str, asker: Asker<'_>, url: &str, expected: &str) {
+    wait::until(
+        &format!("{what}: {url} answers {expected}"),
+        PODS_MAX,
+        || {
+            let said = world.curl(asker, &format!("http://{url}")).said()?;
+            said.contains(expected).then_some(()).ok_or(said)
+        },
+    );
+}
+
+fn network_is_available(world: &World, node: usize) {
+    wait::until("the node's network is available", PODS_MAX, || {
+        let node = world.cluster.api().get(&format!("/api/v1/nodes/n{node}"));
+        let is_available = condition(&node, "NetworkUnavailable") == "False";
+        is_available
+            .then_some(())
+            .ok_or(node["status"]["conditions"].to_string())
+    });
+}
+
+#[test]
+fn pods_run_from_the_containerd_image_store() {
+    let mut world = World::with_engines(Cluster::server_on(Hosts::new(1)), &[Version::Newest]);
+    let (engine, registry) = (world.engine(0), Registry::on(world.hosts(), 0));
+    // Two images with a layer in common, uncompressed in an archive and compressed in the registry. Docker does not
+    // download it again, and before 29.1.2 then describes the second image as empty.
+    let archive = world
+        .cluster
+        .folder()
+        .join("base.tar")
+        .display()
+        .to_string();
+    engine.docker(&["save", "--output", &archive, BUSYBOX]).ok();
+    engine.docker(&["create", "--name", "base", BUSYBOX]).ok();
+    engine
+        .docker(&["commit", "--change", "USER 1234", "base", "derived"])
+        .ok();
+    engine.docker(&["rm", "base"]).ok();
+    let image = registry.push(&engine, "derived", "derived:1");
+    // A namespace of its own, in case it uses the machine's containerd.
+    let config =
+        json!({"features": {"containerd-snapshotter": true}, "containerd-namespace": "skiff-test"});
+    world.dockerd(0).configure(&config.to_string());
+    world.dockerd(0).restart_as(Version::Newest);
+    let driver = engine
+        .docker(&["info", "--format", "{{.DriverStatus}}"])
+        .ok();
+    assert!(driver.contains("io.containerd.snapshotter"), "{driver}");
+    world.start_agent(0, &[]);
+    world.cluster.wait_for_nodes(1);
+    world.cluster.skiff(&format!("image load {archive}")).ok();
+
+    let secret = registry.secret("login", "", PASSWORD);
+    world
+        .cluster
+        .api()
+        .create("/api/v1/namespaces/default/secrets", &secret);
+    let mut pulled = given::pod("pulled", FOREVER);
+    pulled["spec"]["imagePullSecrets"] = json!([{"name": "login"}]);
+    pulled["spec"]["securityContext"] = json!({"runAsNonRoot": true, "runAsGroup": 7});
+    pulled["spec"]["containers"][0]["image"] = json!(image);
+    world.create_pod("default", 0, pulled);
+    let mut loaded = given::pod("loaded", FOREVER);
+    loaded["spec"]["volumes"] = json!([{"name": "dev", "hostPath": {"path": "/dev"}}]);
+    loaded["spec"]["containers"][0]["volumeMounts"] = json!([
+        {"name": "dev", "mountPath": "/plain", "readOnly": true, "recursiveReadOnly": "Disabled"},
+        {"name": "dev", "mountPath": "/recursive", "readOnly": true, "recursiveReadOnly": "Enabled"},
+    ]);
+    world.create_pod("default", 0, loaded);
+
+    let ids = world.pod("default", "pulled").shell("id -u; id -g");
+    assert_eq!(ids.as_deref(), Ok("1234\n7\n"), "the image's user");
+    let mounts = world.pod("default", "loaded").shell("cat /proc/mounts");
+    let mounts = mounts.expect("the pod's mounts");
+    let mode = |path: &str| {
+        let line = mounts
+            .lines()
+            .rfind(|line| line.split(' ').nth(1) == Some(path));
+        line.and_then(|line| line.split(' ').nth(3)?.get(..2))
+    };
+    let modes = ["/plain", "/plain/shm", "/recursive/shm"].map(mode);
+    assert_eq!(modes, ["ro", "rw", "ro"].map(Some), "{mounts}");
+    let names = engine
+        .docker(&["ps", "--all", "--format", "{{.Names}}"])
+        .ok();
+    assert!(!names.contains("inspection"), "{names}");
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn the_shop_works_on_mixed_versions_of_docker() {
+        let shop = Shop::open([Version::System, Version::Newest, Version::V26]);
+        shop.works();
+        // With this setting ufw deletes everybody's rules and chains. That leaves no DOCKER-USER, as with Docker's
+        // nftables backend.
+        for firewall in &shop.firewalls {
+            firewall.set("MANAGE_BUILTINS", "yes");
+            firewall.run("disable");
+            firewall.run("--force enable");
+        }
+        let rules = shop.world.hosts().ask(0, "iptables -S");
+        assert!(!rules.contains("DOCKER-USER"), "{rules}");
+        shop.works();
+    }
+
+    #[test]
+    fn pods_are_reached_after_docker_is_upgraded_under_a_node() {
+        let mut world = World::with_engines(Cluster::server_on(Hosts::new(2)), &[Version::V26; 2]);
+        world.dockerd(0).use_live_restore();
+        world.dockerd(0).restart_as(Version::V26);
+        (0..2).for_each(|node| world.start_agent(node, &[]));
+        world.cluster.wait_for_nodes(2);
+        for node in 0..2 {
+            world.create_pod("default", node, echo(&format!("p{node}")));
+            create_service(&world, "default", &format!("p{node}"), &format!("p{node}"));
+        }
+        let before = world.pods();
+        reach_each_other(&world);
+        let started = |pod: &Pod| {
+            pod.engine
+                .inspect(&pod.container, "{{.State.Running}} {{.State.StartedAt}}")
+        };
+        let first_start = started(&before[0]);
+
+        (0..2).for_each(|node| world.dockerd(node).restart_as(Version::Newest));
+        wait::until("the pod without live-restore runs again", PODS_MAX, || {
+            let pod = world
+                .cluster
+                .api()
+                .get("/api/v1/namespaces/default/pods/p1");
+            let status = &pod["status"]["containerStatuses"][0];
+            let is_back = status["restartCount"] != 0 && status["ready"] == true;
+            is_back.then_some(()).ok_or(status.to_string())
+        });
+        reach_each_other(&world);
+        assert_eq!(started(&before[0]), first_start, "with live-restore");
+        let mode = |node| text(&network(&world, node).expect("a network")["Options"][GATEWAY_MODE]);
+        assert_eq!([0, 1].map(mode), ["", "nat-unprotected"]);
+
+        world.create_pod("default", 0, echo("late"));
+        let url = format!(
+            "{}:{PORT}/cgi-bin/name",
+            world.pod("default", "late").address
+        );
+        let asker = world.pod("default", "p1");
+        answers(
+            &world,
+            "a new pod on the old network",
+            Asker::Pod(&asker),
+            &url,
+            "late",
+        );
+    }
+
+    fn reach_each_other(world: &World) {
+        let pods = world.pods();
+        for (from, to) in [(&pods[0], &pods[1]), (&pods[1], &pods[0])] {
+            let url = format!("{}.default.svc.cluster.local./cgi-bin/name", to.name);
+            answers(world, "DNS and Service", Asker::Pod(from), &url, &to.name);
+        }
+        (0..2).for_each(|node| network_is_available(world, node));
+    }
+}
