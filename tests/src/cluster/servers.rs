@@ -52,6 +52,8 @@ impl Cluster {
     pub fn add_agent_on(&mut self, number: usize, name: &str, engine: &Engine, flags: &[&str]) {
         let mut command = self.hosts().command(number, &skiff::binary());
         command.args(self.agent_args(name));
+        // Test hosts share this machine's disk, however full it is, and cannot pull an image again.
+        command.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100");
         if let Some(host) = &engine.host {
             command.args(["--docker-host", host]);
         }

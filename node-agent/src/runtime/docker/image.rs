@@ -36,7 +36,9 @@ pub(super) async fn inspect(
             Err(Error::DockerResponseServerError {
                 status_code: 404, ..
             }) => Ok(None),
-            Err(Error::JsonDataError { .. }) => incomplete::inspect(docker, image).await.map(Some),
+            Err(Error::JsonDataError { .. }) => {
+                Box::pin(incomplete::inspect(docker, image)).await.map(Some)
+            }
             other => other.map(Some),
         }
     };
