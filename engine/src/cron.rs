@@ -25,29 +25,110 @@ pub(crate) fn zone(name: &str) -> Option<TimeZone> {
     TimeZone::tzif(name, data).ok()
 }
 
+/// The period of a schedule that begins with `@every`.
+fn period(schedule: &str) -> Option<Result<Duration, String>> {
+    let text = schedule.strip_prefix("@every ")?.trim();
+    // Older versions took a bare number as seconds.
+    let period = go_duration(text).or_else(|| duration::parse(text).ok());
+    Some(period.ok_or_else(|| format!("{text:?} is not a duration such as 90m, 1h30m or 48h")))
+}
+
+/// Whether a schedule asks for more runs than it gets.
+pub(crate) fn is_too_frequent(schedule: &str) -> bool {
+    matches!(period(schedule), Some(Ok(period)) if period < PERIOD_MIN)
+}
+
+/// Reads the syntax of Go's `time.ParseDuration`. A negative duration counts as zero.
+fn go_duration(text: &str) -> Option<Duration> {
+    let mut rest = text.strip_prefix(['+', '-']).unwrap_or(text);
+    if rest == "0" {
+        return Some(Duration::ZERO);
+    }
+    let is_digit = |c: char| c.is_ascii_digit() || c == '.';
+    let mut nanos = 0.0;
+    loop {
+        let (number, tail) = rest.split_at_checked(rest.find(|c| !is_digit(c))?)?;
+        let (unit, tail) = tail.split_at_checked(tail.find(is_digit).unwrap_or(tail.len()))?;
+        let unit = match unit {
+            "h" => 3600e9,
+            "m" => 60e9,
+            "s" => 1e9,
+            "ms" => 1e6,
+            "us" | "µs" | "μs" => 1e3,
+            "ns" => 1.0,
+            _ => return None,
+        };
+        nanos += (number.parse::<f64>().ok()? * unit).round();
+        rest = tail;
+        if rest.is_empty() {
+            break;
+        }
+    }
+    let seconds = if text.starts_with('-') {
+        0.0
+    } else {
+        nanos / 1e9
+    };
+    // Go counts nanoseconds in 64 bits.
+    (nanos <= i64::MAX as f64).then(|| Duration::from_secs_f64(seconds))
+}
+
+/// Rewrites the day fields where croner would read them differently from Kubernetes' robfig/cron.
+fn for_croner(schedule: &str) -> String {
+    let schedule = schedule.replace('?', "*").replace("@midnight", "@daily");
+    match schedule.split_whitespace().collect::<Vec<_>>().as_slice() {
+        [minute, hour, day, month, weekday] => {
+            let (day, weekday) = (days(day, str::to_owned), days(weekday, weekdays));
+            format!("{minute} {hour} {day} {month} {weekday}")
+        }
+        _ => schedule.clone(),
+    }
+}
+
+/// A day field. If both day fields are restricted, either may match. For croner only a bare `*` is
+/// unrestricted; for robfig/cron so is `*/1`, and any list that holds one of the two.
+fn days(field: &str, range: fn(&str) -> String) -> String {
+    let parts = || field.split(',').filter(|part| !part.is_empty());
+    let is_any = |part: &str| match part.split_once('/') {
+        Some((start, step)) => start == "*" && step.parse() == Ok(1_u8),
+        None => part == "*",
+    };
+    if parts().any(is_any) {
+        return "*".to_owned();
+    }
+    parts().map(range).collect::<Vec<_>>().join(",")
+}
+
+/// One range of weekdays. croner's week ends with a second Sunday, 7; that of robfig/cron ends on Saturday.
+fn weekdays(range: &str) -> String {
+    let range = range
+        .to_ascii_lowercase()
+        .replace("sun-sun", "0-0")
+        .replace("0-sun", "0-0");
+    match range.split_once('/') {
+        Some((start, step)) if !matches!(start, "" | "*" | "7") && !start.contains('-') => {
+            format!("{start}-6/{step}")
+        }
+        Some(_) | None => range,
+    }
+}
+
 impl Schedule {
     /// Reads a schedule. Without a zone it is in UTC.
     pub(crate) fn parse(text: &str, zone: Option<TimeZone>) -> Result<Self, String> {
         if text.contains("TZ=") {
             return Err("cannot use TZ or CRON_TZ in schedule, use timeZone field instead".into());
         }
-        if let Some(period) = text.strip_prefix("@every ") {
-            let period = duration::parse(period.trim())
-                .ok()
-                .filter(|period| *period >= PERIOD_MIN);
-            let period =
-                period.and_then(|period| i64::try_from(period.as_secs()).ok()?.checked_mul(1000));
-            return period
-                .map(Self::Every)
-                .ok_or_else(|| "must name a duration from 1m to 24h".into());
+        if let Some(period) = period(text) {
+            let period = period?.max(PERIOD_MIN);
+            return Ok(Self::Every(
+                i64::try_from(period.as_secs() * 1000).unwrap_or(i64::MAX),
+            ));
         }
         let parser = CronParser::builder()
             .seconds(Seconds::Disallowed)
             .year(Year::Disallowed);
-        let cron = parser
-            .sloppy_ranges(true)
-            .build()
-            .parse(&text.replace('?', "*").replace("@midnight", "@daily"));
+        let cron = parser.sloppy_ranges(true).build().parse(&for_croner(text));
         let cron = cron.map_err(|error| error.to_string())?;
         Ok(Self::Calendar(
             Box::new(cron),

@@ -8,13 +8,20 @@ use super::workload::{self, each, non_negative};
 use super::{PLAIN, Rules, age, job};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, metadata};
-use crate::cron::{Schedule, zone};
+use crate::cron::{Schedule, is_too_frequent, zone};
 
 pub(super) static RULES: Rules = Rules {
     default,
     first_status: |_| Some(json!({})),
     validate,
-    warn: |cron, found| job::warn(&cron.field("spec").field("jobTemplate"), found),
+    warn: |cron, found| {
+        let spec = cron.field("spec");
+        if is_too_frequent(spec.field("schedule").text()) {
+            let what = "a CronJob runs at most once a minute, so this is the same as `@every 1m`";
+            found.add(&spec.field("schedule"), what);
+        }
+        job::warn(&spec.field("jobTemplate"), found);
+    },
     pod: Some("/spec/jobTemplate/spec/template"),
     counts_generations: true,
     columns: &[

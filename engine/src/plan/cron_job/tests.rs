@@ -62,6 +62,64 @@ fn schedules_name_their_times() {
 }
 
 #[test]
+fn days_match_as_in_kubernetes() {
+    // The first three days after Sunday, 1 March 2026.
+    let rows = [
+        ("*/1 * 2", [3, 10, 17]),
+        ("?/1 * tue", [3, 10, 17]),
+        ("5,* * 2", [3, 10, 17]),
+        ("15,20,25 * */1", [15, 20, 25]),
+        ("1-31 * 2", [2, 3, 4]),
+        ("*/5 * 2", [3, 6, 10]),
+        ("* * 5/2", [6, 13, 20]),
+        ("* * THU/3", [5, 12, 19]),
+        ("* * sun-sun", [8, 15, 22]),
+        ("* * 1,,2", [2, 3, 9]),
+        ("* * fri-sun", [6, 7, 8]),
+    ];
+    let day = |day: u8| Millis::parse(&format!("2026-03-{day:02}T00:00:00Z")).unwrap();
+    for (fields, expected) in rows {
+        let schedule = Schedule::parse(&format!("0 0 {fields}"), None).unwrap();
+        let mut since = day(1);
+        for next in expected.map(day) {
+            assert_eq!(schedule.around(since, since).1, Some(next), "{fields}");
+            since = next;
+        }
+    }
+}
+
+#[test]
+fn every_takes_any_duration_of_go() {
+    let rows = [
+        ("1h30m", Some(5400)),
+        ("48h", Some(48 * HOUR)),
+        ("1.5h", Some(5400)),
+        ("4.1m", Some(246)),
+        ("30s2m500ms", Some(150)),
+        ("90", Some(90)),
+        ("10s", Some(60)),
+        ("-1h", Some(60)),
+        ("3000000h", None),
+        ("1d", None),
+        ("1h30", None),
+        ("h", None),
+        ("", None),
+    ];
+    for (period, seconds) in rows {
+        let schedule = Schedule::parse(&format!("@every {period}"), None).ok();
+        let next = schedule.and_then(|schedule| schedule.around(Millis(0), Millis(0)).1);
+        assert_eq!(
+            next,
+            seconds.map(|seconds| Millis(seconds * 1000)),
+            "{period}"
+        );
+    }
+    let frequent = json!({"spec": {"schedule": "@every 10s"}});
+    let warnings = crate::kinds::warnings(Kind::CronJob, &frequent).concat();
+    assert!(warnings.contains("once a minute"), "{warnings}");
+}
+
+#[test]
 fn the_policy_says_what_happens_to_a_time() {
     let rows = [
         (json!({}), 2, 2),
