@@ -36,11 +36,20 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     }
     let (ingresses, classes) = (typed(&ingresses.items), typed(&classes.items));
     let (table, notes) = route::build(&ingresses, &classes);
-    let routes: Vec<Value> = table
+    let mut routes: Vec<Value> = table
         .routes
         .iter()
         .map(|route| shown(route, &catalog))
         .collect();
+    if !routes.is_empty() && super::status::is_absent(cluster).await {
+        print::warning(super::status::ABSENT);
+        let troubles = routes
+            .iter_mut()
+            .filter_map(|route| route.get_mut("trouble"));
+        for trouble in troubles.filter(|trouble| trouble.is_null()) {
+            *trouble = "no gateway runs".into();
+        }
+    }
     match args.output {
         Some(VersionFormat::Json) => print::text(&pretty_json(&json!({ "routes": routes })))?,
         Some(VersionFormat::Yaml) => {

@@ -43,12 +43,26 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
             })
         }
         None if shown.gateways.is_empty() && shown.silent.is_empty() => {
-            print::note("No gateway runs: start a server or an agent with --gateway");
+            print::note(ABSENT);
             Ok(())
         }
         None => print::text(&text(&shown)),
     }
 }
+
+/// Whether the cluster is known to have no gateway at all; false if the user may not find out.
+pub(super) async fn is_absent(cluster: &Cluster) -> bool {
+    let heard = cluster.client.json::<Heard>(Request::get(PATH)).await;
+    if !heard.is_ok_and(|heard| heard.gateways.is_empty()) {
+        return false;
+    }
+    let all = ListOptions::default();
+    let nodes = cluster.client.list::<Value>(Kind::Node, None, &all).await;
+    nodes.is_ok_and(|nodes| silent(&nodes.items, &[]).is_empty())
+}
+
+/// What to do about that.
+pub(super) const ABSENT: &str = "No gateway runs: start a server or an agent with --gateway";
 
 /// The nodes that say that they run a gateway of which nothing is heard.
 fn silent(nodes: &[Value], heard: &[Known]) -> Vec<String> {

@@ -21,8 +21,13 @@ use crate::state::State;
 /// Where clients reach gateways: addresses or names, each with its ports.
 pub type Reached = BTreeMap<String, BTreeSet<u16>>;
 
+/// Why an Ingress of Skiff's has no address. A gateway that is not approved does not report.
+const NO_GATEWAY: &str = "No gateway reports for this Ingress. Start an agent with --gateway, and approve it: \
+    `skiff label node NAME node-restriction.kubernetes.io/gateway=true`. `skiff gateway status` lists the gateways.";
+
 /// The writes that are lacking so that each of Skiff's Ingresses names these addresses, and no other
-/// Ingress does. An Ingress that loses its addresses to a class, or has no class that exists, gets an Event that says so.
+/// Ingress does. An Ingress that loses its addresses to a class, has no class that exists,
+/// or has no gateway, gets an Event that says so.
 #[must_use]
 pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper) -> Vec<Write> {
     let here: Vec<Value> = reached.iter().map(entry).collect();
@@ -43,6 +48,15 @@ pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper)
             && event::last_recorded(state, &note).is_none()
         {
             writes.push(event::record(state, &note, stamper));
+        }
+        if why.is_none() && here.is_empty() && super::is_open(state, &ingress.key().namespace) {
+            let note = Note {
+                reason: "NoGateway",
+                ..not_served(ingress, NO_GATEWAY)
+            };
+            if !known.is_empty() || event::last_recorded(state, &note).is_none() {
+                writes.push(event::record(state, &note, stamper));
+            }
         }
         if known == wanted || (why.is_some() && !known.iter().all(is_skiffs)) {
             continue;
@@ -152,6 +166,7 @@ mod tests {
             assert_eq!(statuses(&world), expected);
         }
         assert!(world.said("NotServed").is_empty());
+        assert_eq!(world.said("NoGateway"), [NO_GATEWAY; 2]);
     }
 
     #[test]
