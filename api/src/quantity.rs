@@ -59,6 +59,43 @@ pub fn canonical(text: &str) -> Result<String, InvalidQuantity> {
     })
 }
 
+/// Whether a text has the syntax of a quantity. Its value may still be too large for [`units`].
+#[must_use]
+pub fn is_well_formed(text: &str) -> bool {
+    split(text).is_ok_and(|(number, suffix)| {
+        let exponent = suffix.strip_prefix(['e', 'E']);
+        is_number(number)
+            && (Factor::parse(suffix).is_ok()
+                || exponent.is_some_and(|power| power.parse::<i32>().is_ok()))
+    })
+}
+
+fn is_number(text: &str) -> bool {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let mut digits = whole.bytes().chain(fraction.bytes()).peekable();
+    digits.peek().is_some() && digits.all(|byte| byte.is_ascii_digit())
+}
+
+/// The quantities that a size with a misspelled unit may stand for: `512MB` gives `512Mi` and `512M`,
+/// `2GiB` gives `2Gi`. The last one is the literal reading. Empty if the text is no such size.
+#[must_use]
+pub fn corrections(text: &str) -> Vec<String> {
+    let Some((number, unit)) = split(text).ok().filter(|(number, _)| is_number(number)) else {
+        return Vec::new();
+    };
+    let unit = unit.trim().to_ascii_uppercase();
+    let suffixes = match unit.strip_suffix('B').unwrap_or(&unit) {
+        "" => vec![String::new()],
+        "K" => vec!["Ki".into(), "k".into()],
+        prefix @ ("M" | "G" | "T" | "P") => vec![format!("{prefix}i"), prefix.into()],
+        binary @ ("KI" | "MI" | "GI" | "TI" | "PI" | "EI") => vec![binary.replace('I', "i")],
+        _ => Vec::new(),
+    };
+    let with_number = |suffix: &String| format!("{number}{suffix}");
+    suffixes.iter().map(with_number).collect()
+}
+
 /// Millicores as people write them: `250m`, `2`.
 #[must_use]
 pub fn format_millicores(millicores: i64) -> String {
@@ -114,6 +151,8 @@ fn exact(text: &str, scale: i128) -> Result<i128, InvalidQuantity> {
 }
 
 fn split(text: &str) -> Result<(&str, &str), InvalidQuantity> {
+    // Kubernetes ignores spaces around a quantity.
+    let text = text.trim_matches(' ');
     let end = text
         .find(|c: char| !(c.is_ascii_digit() || matches!(c, '.' | '+' | '-')))
         .unwrap_or(text.len());
@@ -250,6 +289,43 @@ mod tests {
         for value in [0, 1, 1000, 1024, 1500, 64 << 20, (5 << 30) + 1] {
             assert_eq!(units(&format_bytes(value)), Ok(value));
             assert_eq!(millicores(&format_millicores(value)), Ok(value));
+        }
+    }
+
+    #[test]
+    fn syntax_is_checked_apart_from_size() {
+        for text in [
+            "1",
+            "+.5",
+            "5.",
+            " 1Gi ",
+            "1E",
+            "1e-3",
+            "99999999999Ei",
+            "1e999",
+        ] {
+            assert!(is_well_formed(text), "{text:?}");
+        }
+        for text in [
+            "", "Mi", ".", "1MB", "1K", "1 Gi", "1.2.3", "--1", ".-5", "1e", "1e1.5", "1Gi\n",
+        ] {
+            assert!(!is_well_formed(text), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_misspelled_unit_is_corrected() {
+        let cases = [
+            ("512MB", "512Mi 512M"),
+            ("1.5g", "1.5Gi 1.5G"),
+            ("2 GiB", "2Gi"),
+            ("4K", "4Ki 4k"),
+            ("100B", "100"),
+            ("2 cores", ""),
+            ("MB", ""),
+        ];
+        for (text, expected) in cases {
+            assert_eq!(corrections(text).join(" "), expected, "{text}");
         }
     }
 }

@@ -2,6 +2,8 @@
 //! Kubernetes' own types are constants, made of `schema.txt` by `build.rs`; others can be made at run time.
 
 mod conform;
+mod defects;
+mod keywords;
 mod openapi;
 
 use std::borrow::Cow;
@@ -12,6 +14,7 @@ use crate::kind::{Kind, KindInfo};
 
 pub(crate) use conform::Place;
 pub use conform::WrongType;
+pub use defects::Defect;
 pub use openapi::of_openapi;
 
 /// A word of a schema.

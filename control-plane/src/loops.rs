@@ -28,6 +28,7 @@ use crate::webhooks::Webhooks;
 
 mod autoscaling;
 mod canary;
+mod defects;
 mod fencing;
 mod health;
 mod ingresses;
@@ -128,6 +129,7 @@ fn start(
         Box::pin(issuer::run(store.clone(), hub.clone(), Arc::clone(pki))),
         Box::pin(wake(store.clone(), hub.clone(), queues)),
         Box::pin(scheduling::run(store.clone(), hub.clone())),
+        Box::pin(defects::run(store.clone())),
         Box::pin(fencing::run(store.clone(), heard.nodes.clone())),
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
         Box::pin(canary::run(store.clone(), heard.canaries.clone())),

@@ -24,7 +24,7 @@ use skiff_api::{Kind, Millis, Object, Reason, Resource, Scope, Status, Subresour
 
 use crate::kinds::{custom, limits, rules};
 use crate::ownership::{self, Scope as Written, Writer};
-use crate::{Stamper, State, ingress_class, priority, service_account};
+use crate::{Stamper, State, defects, ingress_class, priority, service_account};
 
 pub use bind::bind;
 pub use delete::{DeleteOptions, Deletion, Propagation, delete, is_gone};
@@ -192,7 +192,8 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     metadata::validate(kind, &at, &mut errors);
     (rules.validate)(&at, &mut errors);
     custom::validate(&of, Some(&before), &at, &mut errors);
-    (rules.validate_update)(&At::root(&before), &at, &mut errors);
+    let repaired = defects::as_repaired(kind, &before, &value);
+    (rules.validate_update)(&At::root(&repaired), &at, &mut errors);
     (rules.validate_among)(request.state, Some(old), &at, &mut errors);
     security::validate_labels(kind, Some(&before), &at, &mut errors);
     errors.into_result(kind, &old.key().name)?;

@@ -12,6 +12,7 @@ pub mod budget;
 pub mod canary;
 mod command;
 mod cron;
+pub mod defects;
 mod defined;
 mod draft;
 pub mod event;

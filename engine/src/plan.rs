@@ -178,7 +178,7 @@ pub(crate) fn mentions(object: &Object, text: &str) -> bool {
 }
 
 /// Whether new objects may be made in a namespace.
-fn is_open(state: &State, namespace: &str) -> bool {
+pub(crate) fn is_open(state: &State, namespace: &str) -> bool {
     let namespace = state.get(&Key::cluster(Kind::Namespace, namespace));
     namespace.is_none_or(|namespace| namespace.meta().deletion.is_none())
 }

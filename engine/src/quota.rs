@@ -17,7 +17,7 @@ use serde_json::{Map, Value, json};
 use skiff_api::{Kind, Object, Revision, Status, json::entries, quantity};
 
 pub(crate) use self::usage::{Measure, SCOPES};
-use crate::{Draft, Expect, State, Write};
+use crate::{Draft, Expect, State, Write, defects};
 
 /// The annotation of a quota with the revision on which its last use was decided. It makes each use a change.
 const CHARGED: &str = "skiff.io/charged-at";
@@ -58,7 +58,10 @@ impl Quota {
     fn unused(object: &Object) -> Self {
         let spec = object.to_value()["spec"].take();
         let limits = entries(&spec, "/hard").filter_map(|(name, hard)| {
-            let hard = usage::amount(name, hard).unwrap_or(i64::MAX);
+            let hard = match hard.as_str().map(defects::enforced) {
+                Some(Some(limit)) => usage::amount(name, &limit.into()).unwrap_or(0),
+                Some(None) | None => 0,
+            };
             Some(Limit {
                 name: name.to_owned(),
                 measure: Measure::parse(name)?,

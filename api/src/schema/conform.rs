@@ -98,6 +98,7 @@ impl Type<'_> {
 pub(crate) enum Place<'p> {
     Root,
     Field(&'p Place<'p>, &'p str),
+    Key(&'p Place<'p>, &'p str),
     Item(&'p Place<'p>, usize),
 }
 
@@ -107,6 +108,7 @@ impl fmt::Display for Place<'_> {
             Self::Root => Ok(()),
             Self::Field(Self::Root, name) => f.write_str(name),
             Self::Field(above, name) => write!(f, "{above}.{name}"),
+            Self::Key(above, key) => write!(f, "{above}[{key}]"),
             Self::Item(above, index) => write!(f, "{above}[{index}]"),
         }
     }
@@ -163,7 +165,7 @@ impl Found {
                 self.visit(of, value, place);
             }
             (Node::Quantity, Value::String(text)) => {
-                // What is none is told by whoever knows what it is for.
+                // A malformed one is left to `Type::defects`: stored objects may hold one.
                 if let (false, Ok(shortest)) = (self.is_part, quantity::canonical(text)) {
                     *text = shortest;
                 }
@@ -258,6 +260,16 @@ impl Type<'_> {
 
 fn mismatch(of: Type<'_>, value: &Value, place: Place<'_>) -> String {
     let is_whole = matches!(of.node, Node::Int32 | Node::Int64 | Node::IntOrString);
+    cannot_unmarshal(value, is_whole, place, &of.go_name())
+}
+
+/// Go's message for a value that is not of the `expected` type; `is_whole` if that is an integer type.
+pub(super) fn cannot_unmarshal(
+    value: &Value,
+    is_whole: bool,
+    place: Place<'_>,
+    expected: &str,
+) -> String {
     let found = match value {
         Value::Null => "null",
         Value::Bool(_) => "bool",
@@ -269,9 +281,8 @@ fn mismatch(of: Type<'_>, value: &Value, place: Place<'_>) -> String {
     };
     let target = match place {
         Place::Root => "value".to_owned(),
-        Place::Field(..) | Place::Item(..) => format!("struct field .{place}"),
+        Place::Field(..) | Place::Key(..) | Place::Item(..) => format!("struct field .{place}"),
     };
-    let expected = of.go_name();
     format!("json: cannot unmarshal {found} into Go {target} of type {expected}")
 }
 

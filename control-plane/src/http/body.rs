@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Body as _;
 use serde_json::Value;
 use skiff_api::schema::{Type, WrongType};
-use skiff_api::{Reason, Resource, manifest, protobuf};
+use skiff_api::{Object, Reason, Resource, manifest, protobuf};
 
 use super::negotiate::{self, BodyType};
 use super::query::Query;
@@ -220,6 +220,31 @@ fn check_by<'s>(
         FieldValidation::Ignore => Ok(Vec::new()),
         FieldValidation::Warn | FieldValidation::Strict => Ok(words),
     }
+}
+
+/// Refuses malformed quantities and the like in a whole object. Those that the `stored` object has already
+/// pass, so that it can still be updated and deleted; the result has a warning for each.
+///
+/// # Errors
+/// 400 for the first new one.
+pub(super) fn check_defects(
+    of: &Resource,
+    stored: Option<&Object>,
+    value: &Value,
+) -> Result<Vec<String>, Refused> {
+    let schema = of.kind().schema();
+    let defects = schema.defects(value);
+    if defects.is_empty() {
+        return Ok(Vec::new());
+    }
+    let old = stored.map(Object::to_value).unwrap_or_default();
+    if let Some(defect) = schema.new_defect(&old, &defects) {
+        return Err(bad(cannot_be_handled(of, &defect.message)));
+    }
+    let in_spec = defects
+        .into_iter()
+        .filter(|defect| defect.pointer.starts_with("/spec/"));
+    Ok(in_spec.map(|defect| defect.message).collect())
 }
 
 /// A body may leave out its type, but not name another one.

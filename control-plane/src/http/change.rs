@@ -161,6 +161,7 @@ async fn admitted(
     } else {
         shown(call, old)
     })?;
+    let old_defects = body::check_defects(of, Some(old), &value)?;
     let review = call.review(state, Operation::Update, Some(old.key()), call.dry_run()?);
     let review = review.map(|review| (review, shown(call, old)));
     match &review {
@@ -174,6 +175,7 @@ async fn admitted(
         None => {}
     }
     if part.is_none() {
+        call.warn(old_defects);
         call.warn(kinds::warnings(of.kind(), &value));
     }
     let new = match part {

@@ -42,6 +42,7 @@ pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Re
     // A client that can't read the answer learns that before anything is written.
     call.encoder()?;
     let dry_run = call.dry_run()?;
+    body::check_defects(&call.target.of, None, &value)?;
     let object = create(call, value, dry_run).await?;
     remark(call, &call.api.store.state(), None, &object);
     written(call, StatusCode::CREATED, &object)

@@ -5,6 +5,7 @@ mod applies;
 mod customs;
 mod lists;
 mod protobuf;
+mod quantities;
 mod watches;
 mod webhooks;
 mod writes;

@@ -109,6 +109,10 @@ impl Attempt<'_> {
             };
             conformed.map_err(|err| wrong(err.to_string()))?;
             by.of.convert(&mut patched, &self.of.internal());
+            let schema = self.of.kind().schema();
+            if let Some(defect) = schema.new_defect(object, &schema.defects(&patched)) {
+                return Err(wrong(defect.message.clone()));
+            }
         }
         Ok(patched)
     }

@@ -3,7 +3,7 @@
 use super::*;
 
 impl Server {
-    async fn apply(&self, path: &str, query: &str, config: impl Into<Bytes>) -> Answer {
+    pub(super) async fn apply(&self, path: &str, query: &str, config: impl Into<Bytes>) -> Answer {
         let mut request = request(Method::PATCH, &format!("{path}?{query}"), config);
         let media = "application/apply-patch+yaml".parse().unwrap();
         request.headers_mut().insert("content-type", media);

@@ -144,3 +144,19 @@ async fn what_protobuf_cannot_be_is_refused() {
         send(&server, method, path, body).await.fails(code, words);
     }
 }
+
+#[tokio::test]
+async fn a_malformed_quantity_is_refused_in_protobuf() {
+    let server = Server::new().await;
+    // `metadata.name` is `q`, `spec.hard.memory` is `1GB`.
+    let quota = b"\x0a\x03\x0a\x01q\x12\x11\x0a\x0f\x0a\x06memory\x12\x05\x0a\x031GB";
+    let path = "/api/v1/namespaces/shop/resourcequotas";
+    let answer = send(
+        &server,
+        Method::POST,
+        path,
+        body("v1", "ResourceQuota", quota),
+    )
+    .await;
+    answer.fails(400, "spec.hard[memory]: \"1GB\" is not a quantity");
+}

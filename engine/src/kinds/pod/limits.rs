@@ -7,17 +7,30 @@ use serde_json::Value;
 use skiff_api::json::{at, entries, items, text};
 use skiff_api::{Kind, Requests, Status, quantity};
 
-use crate::State;
 use crate::admit::field::{At, Errors};
-use crate::admit::{entry, fill};
+use crate::admit::{entry, fill, map};
 use crate::kinds::limit_range::thousandths;
 use crate::kinds::port::each;
+use crate::{State, defects};
 
 /// The items of one type in all LimitRanges of a namespace.
 fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
     let ranges = state.list(Kind::LimitRange, Some(namespace));
     let all = ranges.flat_map(|range| items(&range.to_value(), "/spec/limits").to_vec());
-    all.filter(|item| text(item, "/type") == of).collect()
+    all.filter(|item| text(item, "/type") == of)
+        .map(as_enforced)
+        .collect()
+}
+
+/// Corrects the misspelled units that an older version may have stored.
+fn as_enforced(mut item: Value) -> Value {
+    let lists = map(&mut item).values_mut().filter_map(Value::as_object_mut);
+    for amount in lists.flat_map(|list| list.values_mut()) {
+        if let Some(enforced) = amount.as_str().and_then(defects::enforced) {
+            *amount = enforced.into();
+        }
+    }
+    item
 }
 
 /// Gives the containers of a new pod the requests and limits that they lack.
@@ -113,6 +126,19 @@ fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
 /// Checks requests and limits against one item of a LimitRange.
 fn check(item: &Value, amount: impl Fn(&str, &str) -> Option<i64>) -> Result<(), String> {
     let (of, item) = (text(item, "/type"), At::root(item));
+    for list in ["min", "max", "maxLimitRequestRatio"] {
+        for (name, bound) in item.field(list).entries() {
+            if bound
+                .as_str()
+                .is_some_and(|text| !quantity::is_well_formed(text))
+            {
+                return Err(format!(
+                    "a LimitRange of this namespace has {list}[{name}]: {bound}, which is not a quantity; \
+                     correct it with `skiff edit limitrange`"
+                ));
+            }
+        }
+    }
     let sides = [
         ("min", "minimum", "request", Ordering::Less),
         ("max", "maximum", "limit", Ordering::Greater),

@@ -1,0 +1,212 @@
+//! Finds values that Go clients cannot decode although [`Type::conform`] takes them: malformed quantities,
+//! and keywords of the wrong type in the schema of a CustomResourceDefinition.
+//!
+//! Older versions stored such values, so this check is separate: a request is refused only for a
+//! defect that the stored object does not have already.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{Node, Place, Type, keywords};
+use crate::quantity::{self, InvalidQuantity};
+
+/// How many characters of a malformed value a message quotes.
+const QUOTED_MAX: usize = 40;
+
+/// A value that Go clients cannot decode. They fail on the whole object, and on every list that holds it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Defect {
+    /// Where it is, as a JSON pointer.
+    pub pointer: String,
+    /// The field, what is wrong with it, and what to write instead.
+    pub message: String,
+}
+
+impl Defect {
+    pub(super) fn new(place: Place<'_>, message: String) -> Self {
+        let pointer = pointer(place);
+        Self { pointer, message }
+    }
+}
+
+fn pointer(place: Place<'_>) -> String {
+    match place {
+        Place::Root => String::new(),
+        Place::Field(above, name) | Place::Key(above, name) => {
+            let name = name.replace('~', "~0").replace('/', "~1");
+            format!("{}/{name}", pointer(*above))
+        }
+        Place::Item(above, index) => format!("{}/{index}", pointer(*above)),
+    }
+}
+
+impl Type<'_> {
+    /// All defects of a value of this type.
+    #[must_use]
+    pub fn defects(self, value: &Value) -> Vec<Defect> {
+        let mut found = Vec::new();
+        self.leaves(
+            value,
+            Place::Root,
+            &mut |of, value, place| match (of.node, value, place) {
+                (Node::Quantity, Value::String(text), _) if !quantity::is_well_formed(text) => {
+                    found.push(Defect::new(place, malformed(text, place)));
+                }
+                (Node::Any, _, Place::Field(_, "openAPIV3Schema")) => {
+                    keywords::check(value, place, &mut found);
+                }
+                _ => {}
+            },
+        );
+        found
+    }
+
+    /// The first of `defects` that the `old` value does not have.
+    #[must_use]
+    pub fn new_defect<'d>(self, old: &Value, defects: &'d [Defect]) -> Option<&'d Defect> {
+        let known: BTreeSet<Defect> = self.defects(old).into_iter().collect();
+        defects.iter().find(|defect| !known.contains(defect))
+    }
+
+    /// Warnings about sizes in a spec that are valid but hardly meant, such as `memory: 512m`.
+    #[must_use]
+    pub fn size_warnings(self, object: &Value) -> Vec<String> {
+        let mut found = Vec::new();
+        let spec = object.get("spec").unwrap_or(&Value::Null);
+        let (of, place) = (self.below("spec").1, Place::Field(&Place::Root, "spec"));
+        of.leaves(spec, place, &mut |of, value, place| {
+            if let (
+                Node::Quantity,
+                Value::String(text),
+                Place::Field(_, name) | Place::Key(_, name),
+            ) = (of.node, value, place)
+                && let Some(warning) = size_warning(name, text)
+            {
+                found.push(format!("{place}: {warning}"));
+            }
+        });
+        found
+    }
+
+    /// Visits every part of a value that is neither an object, a map nor a list of this schema.
+    fn leaves(
+        self,
+        value: &Value,
+        place: Place<'_>,
+        visit: &mut dyn FnMut(Self, &Value, Place<'_>),
+    ) {
+        match (self.node, value) {
+            (Node::Object(_), Value::Object(fields)) => {
+                for (name, value) in fields {
+                    if let Some((_, of)) = self.field(name) {
+                        of.leaves(value, Place::Field(&place, name), visit);
+                    }
+                }
+            }
+            (Node::Map { value: each, .. }, Value::Object(entries)) => {
+                for (key, value) in entries {
+                    self.at(*each).leaves(value, Place::Key(&place, key), visit);
+                }
+            }
+            (Node::List(each, _), Value::Array(items)) => {
+                for (index, item) in items.iter().enumerate() {
+                    self.at(*each)
+                        .leaves(item, Place::Item(&place, index), visit);
+                }
+            }
+            _ => visit(self, value, place),
+        }
+    }
+}
+
+fn malformed(text: &str, place: Place<'_>) -> String {
+    let quoted: String = text.chars().take(QUOTED_MAX).collect();
+    let corrections = quantity::corrections(&quoted).join(" or ");
+    let advice = match corrections.as_str() {
+        "" => "a number with an optional suffix, such as 2, 500m, 512Mi or 512M",
+        some => some,
+    };
+    format!("{place}: {quoted:?} is not a quantity: write {advice} ({InvalidQuantity})")
+}
+
+/// What is odd about the value of a field or resource, if that is a size in bytes.
+fn size_warning(name: &str, text: &str) -> Option<String> {
+    let resource = name.rsplit('.').next()?;
+    if !matches!(
+        resource,
+        "memory" | "storage" | "ephemeral-storage" | "sizeLimit"
+    ) {
+        return None;
+    }
+    let thousandths = quantity::millicores(text).ok()?;
+    let hint = "the suffix m means thousandths of a byte; for megabytes write";
+    // Kubernetes' own warning.
+    let fractional = format!("fractional byte value {text:?} is invalid, must be an integer");
+    match (thousandths % 1000 != 0, thousandths) {
+        (true, 1..1_000_000) => Some(format!(
+            "{fractional} ({hint} {thousandths}Mi or {thousandths}M)"
+        )),
+        (true, _) => Some(fractional),
+        // `2000m` has become `2` by now.
+        (false, 1..100_000) if resource == "memory" => {
+            Some(format!("this is only {text} bytes ({hint} Mi or M)"))
+        }
+        (false, _) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::Kind;
+
+    #[test]
+    fn a_malformed_quantity_is_named_with_its_correction() {
+        let env = json!([{"valueFrom": {"resourceFieldRef": {"divisor": "1MB"}}}]);
+        let cases = [
+            (
+                Kind::Pod,
+                json!({"spec": {"containers": [{}, {"env": env}]}}),
+                "spec.containers[1].env[0].valueFrom.resourceFieldRef.divisor: \"1MB\" is not a quantity: write 1Mi or 1M (",
+            ),
+            (
+                Kind::Node,
+                json!({"status": {"capacity": {"cpu": 2, "a.b/c": "lots"}}}),
+                "status.capacity[a.b/c]: \"lots\" is not a quantity: write a number",
+            ),
+        ];
+        for (kind, object, expected) in cases {
+            let found = kind.schema().defects(&object);
+            assert_eq!(found.len(), 1, "{found:?}");
+            assert!(found[0].message.starts_with(expected), "{found:?}");
+            assert!(object.pointer(&found[0].pointer).is_some(), "{found:?}");
+            assert_eq!(kind.schema().new_defect(&object, &found), None);
+            assert_eq!(kind.schema().new_defect(&json!({}), &found), found.first());
+        }
+    }
+
+    #[test]
+    fn a_size_in_thousandths_gets_a_warning() {
+        let cases = [
+            ("requests.memory", "512m", Some("write 512Mi or 512M")),
+            (
+                "requests.storage",
+                "1181116006400m",
+                Some("must be an integer"),
+            ),
+            ("memory", "2", Some("only 2 bytes")),
+            ("memory", "512Mi", None),
+            ("memory", "0", None),
+            ("cpu", "512m", None),
+        ];
+        for (name, amount, expected) in cases {
+            let quota =
+                json!({"spec": {"hard": {name: amount}}, "status": {"hard": {name: amount}}});
+            let found = Kind::ResourceQuota.schema().size_warnings(&quota);
+            assert_eq!(found.len(), expected.iter().count(), "{found:?}");
+            assert!(found.concat().contains(expected.unwrap_or("")), "{found:?}");
+        }
+    }
+}
