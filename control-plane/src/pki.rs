@@ -21,6 +21,7 @@ mod error;
 mod files;
 mod kept;
 pub(crate) mod kubeconfig;
+mod pinned;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -55,6 +56,16 @@ pub struct Pki {
     node_life: Duration,
     /// Held while files are replaced.
     replacing: Mutex<()>,
+    /// What `admin.kubeconfig` was last written for; it is rewritten whenever the CAs change.
+    admin: Mutex<Option<AdminKubeconfig>>,
+}
+
+/// Where `admin.kubeconfig` is, and which servers it names.
+#[derive(Clone)]
+struct AdminKubeconfig {
+    path: PathBuf,
+    server: String,
+    servers: Vec<String>,
 }
 
 /// What the server's certificate must be valid for.
@@ -75,9 +86,17 @@ impl Pki {
         let dir = dir.join("pki");
         make_private_dir(&dir)?;
         let kept = Kept::load(&dir)?;
+        let has_ca = dir.join("ca.crt").exists() && dir.join("ca.key").exists();
         let ca = Ca::read(files::load_or_make_ca(&dir, Ca::make)?, &dir.join("ca.crt"))?;
         let authorities = Authorities::new(ca, kept, &dir)?;
+        if has_ca {
+            pinned::check(&dir, &authorities)?;
+        }
         let (shown, _) = certificate_of(&dir, &authorities, names, SystemTime::now())?;
+        if let Err(error) = pinned::save(&dir, &authorities) {
+            // A full disk must not keep a server from starting after an upgrade.
+            tracing::warn!(%error, "cannot record the trusted CAs");
+        }
         Ok(Self {
             dir,
             authorities: watch::Sender::new(Arc::new(authorities)),
@@ -85,6 +104,7 @@ impl Pki {
             current: Arc::new(Current::new(shown)),
             node_life: NODE_LIFE,
             replacing: Mutex::new(()),
+            admin: Mutex::new(None),
         })
     }
 
@@ -124,7 +144,8 @@ impl Pki {
     }
 
     /// Follows the succession of the CA to the step that the state tells of. When this returns, the files
-    /// and TLS are that far, and a server that starts anew is as well. Returns whether there was news.
+    /// (`admin.kubeconfig` too) and TLS are that far, and a server that starts anew is as well.
+    /// Returns whether there was news.
     ///
     /// # Errors
     /// [`PkiError`] by the step that failed; to be tried again.
@@ -134,10 +155,13 @@ impl Pki {
             return Ok(false);
         };
         next.kept().save(&self.dir)?;
+        pinned::save(&self.dir, &next)?;
         let names = self.names().clone();
         let (shown, _) = certificate_of(&self.dir, &next, &names, SystemTime::now())?;
         self.authorities.send_replace(Arc::new(next));
         self.current.replace(shown);
+        let admin = lock(&self.admin).clone();
+        admin.map_or(Ok(()), |admin| self.write_admin(&admin))?;
         Ok(true)
     }
 
@@ -222,19 +246,35 @@ impl Pki {
         server: &str,
         servers: &[String],
     ) -> Result<PathBuf, PkiError> {
+        let _replacing = lock(&self.replacing);
+        let admin = AdminKubeconfig {
+            path: dir.join(KUBECONFIG),
+            server: server.to_owned(),
+            servers: servers.to_vec(),
+        };
+        *lock(&self.admin) = Some(admin.clone());
+        self.write_admin(&admin)?;
+        Ok(admin.path)
+    }
+
+    /// The caller holds `replacing`.
+    fn write_admin(&self, admin: &AdminKubeconfig) -> Result<(), PkiError> {
+        let AdminKubeconfig {
+            path,
+            server,
+            servers,
+        } = admin;
         let authorities = self.authorities();
         let signing = authorities.signing();
         let ours = |pem: &str| is_fresh(pem, SystemTime::now()) && is_issued_by(pem, signing);
         let (cert, key) = files::load_or_make(&self.dir, "admin", ours, || {
             signing.issue_client(ADMIN, MASTERS, ca::SERVER_LIFE)
         })?;
-        let path = dir.join(KUBECONFIG);
         let text = kubeconfig::render(ADMIN, server, servers, &authorities.bundle(), &cert, &key);
-        if std::fs::read_to_string(&path).is_ok_and(|found| found == text) {
-            return Ok(path);
+        if !std::fs::read_to_string(path).is_ok_and(|found| found == text) {
+            write_secret(path, text.as_bytes())?;
         }
-        write_secret(&path, text.as_bytes())?;
-        Ok(path)
+        Ok(())
     }
 }
 

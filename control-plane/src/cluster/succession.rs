@@ -77,8 +77,12 @@ pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response,
     answer(&cluster.succession_view().await)
 }
 
-/// How far this server is.
+/// How far this server is. It catches up first: the leader asks before it answers `rotate-ca`, so the
+/// command returns with a current `admin.kubeconfig` on every server that it reports as ready.
 pub(super) async fn followed(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
+    // Without a quorum the local state has to do.
+    drop(timeout(ANSWER_MAX / 2, cluster.store().read()).await);
+    cluster.follow_succession().map_err(|err| unkept(&err))?;
     let step = cluster.0.pki.authorities().step();
     answer(&Followed { step })
 }

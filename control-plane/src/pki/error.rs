@@ -17,6 +17,20 @@ pub enum PkiError {
         /// The file.
         missing: PathBuf,
     },
+    /// `ca.crt` and `ca.key` fit each other, but not this data directory.
+    #[error(
+        "ca.crt and ca.key in {path} are not this cluster's CA (SHA-256 {found:.12}, expected {expected:.12}), and \
+         would lock out every node and user: put both files back from another server or from a backup made with \
+         --with-keys. To replace the CA, use `skiff cluster rotate-ca`"
+    )]
+    ForeignCa {
+        /// The directory.
+        path: PathBuf,
+        /// The hash of the certificate in it.
+        found: String,
+        /// The hash of the cluster's newest CA.
+        expected: String,
+    },
     /// A key or certificate is damaged or cannot be made.
     #[error("{action}")]
     Certificate {

@@ -109,8 +109,11 @@ async fn the_ca_is_replaced_and_nobody_is_locked_out_without_a_word() {
 
     let Running { server, dir } = c;
     server.stop().await;
+    let admin = || std::fs::read(a.dir.path().join("pki/admin.crt")).unwrap();
+    let old_admin = admin();
     let view = a.rotate(&before, begin()).await.unwrap();
     assert_eq!(view["stage"], "introduced");
+    assert_ne!(admin(), old_admin, "reissued before the answer");
     until(|| a.step() == 1 && b.step() == 1).await;
     // A second time, on another server, changes nothing.
     let again = b.rotate(&before, begin()).await.unwrap();
