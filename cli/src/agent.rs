@@ -1,5 +1,7 @@
 //! `skiff agent`: this machine as a node, until it is stopped. Its containers go on without it.
 
+mod data_dir;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,6 +69,11 @@ pub(crate) async fn run_node(
 ) -> Result<(), CliError> {
     let doing = format!("cannot run node {}", config.name);
     let failed = |source: AgentError| ended(&doing, source);
+    config.check().map_err(|error| failed(error.into()))?;
+    let _lock = tokio::select! {
+        locked = data_dir::lock(&config.data_dir) => locked?,
+        () = stop.cancelled() => return Ok(()),
+    };
     let instance = tokio::select! {
         named = instance(&config) => named.map_err(failed)?,
         () = stop.cancelled() => return Ok(()),

@@ -1,10 +1,13 @@
 //! `skiff server`: a server on this machine, until it is stopped.
 
+use std::path::Path;
+
 use skiff_control_plane::joining::Invitation;
 use skiff_control_plane::server::{Server, ServerConfig};
 use skiff_node_agent::AgentConfig;
 
 use crate::args::ServerArgs;
+use crate::cluster::quote;
 use crate::error::CliError;
 use crate::{gateway, print, process, ranges};
 
@@ -41,19 +44,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let server = Server::start(config)
         .await
         .map_err(|source| process::process("cannot start the server", source))?;
-    print::line(&format!("The API is at {}", server.url))?;
-    print::line(&format!(
-        "  kubeconfig:       {}",
-        server.kubeconfig.display()
-    ))?;
-    print::line(&format!(
-        "  token of agents:  {}",
-        server.agent_token.display()
-    ))?;
-    print::line(&format!(
-        "  token of servers: {}",
-        server.server_token.display()
-    ))?;
+    print::text(&greeting(&server))?;
     let gateway = match gateway {
         None => None,
         Some(gateway) => Some(gateway::start(gateway, &server).await?),
@@ -64,4 +55,27 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     }
     server.stop().await;
     Ok(())
+}
+
+/// What a server that has started prints. Scripts wait for the first line.
+fn greeting(server: &Server) -> String {
+    let absolute = |path: &Path| {
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        path.display().to_string()
+    };
+    let created = match server.created_cluster {
+        true => {
+            "This server created a NEW cluster. To join an existing one instead, stop it, move its data \
+                 directory away, and start it with --join and a token.\n"
+        }
+        false => "",
+    };
+    format!(
+        "The API is at {}\n  token of agents:  {}\n  token of servers: {}\n{created}\
+         To use skiff and kubectl on this machine:\n  export KUBECONFIG={}\n",
+        server.advertised_url,
+        absolute(&server.agent_token),
+        absolute(&server.server_token),
+        quote(&absolute(&server.kubeconfig)),
+    )
 }

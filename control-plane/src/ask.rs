@@ -125,7 +125,10 @@ impl Ask<'_> {
         Err(AskError::Refused(Box::new(self.refusal(code, &body))))
     }
 
-    async fn dial(&self) -> Result<tokio_rustls::client::TlsStream<TcpStream>, AskError> {
+    /// Connects and completes the TLS handshake.
+    pub(crate) async fn dial(
+        &self,
+    ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, AskError> {
         let host = host_of(self.address);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|err| self.unreachable(io::Error::new(io::ErrorKind::InvalidInput, err)))?;

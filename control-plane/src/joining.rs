@@ -2,6 +2,8 @@
 //! joins another with a token. Whoever joins knows the CA's hash from the token, trusts only that
 //! CA, and stores its answer before it opens anything: interrupted, it simply joins again.
 
+mod restart;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +17,8 @@ use crate::members::admission::Applicant;
 use crate::members::record::{Record, RecordError};
 use crate::pki::{self, Pki, PkiError};
 use crate::token::Token;
+
+pub(crate) use restart::check_restart;
 
 /// How long servers that do not answer are asked.
 const JOIN_MAX: Duration = Duration::from_secs(60);
@@ -36,6 +40,23 @@ pub enum JoinError {
          with server.token of a running server"
     )]
     NoToken,
+    /// A new server has a token and nowhere to use it.
+    #[error(
+        "a join token was given without --join: add --join https://HOST:6443 to join its cluster, or leave out \
+         the token (--token-file, --token, SKIFF_TOKEN_FILE, SKIFF_TOKEN) to create a new cluster"
+    )]
+    NoServers,
+    /// The data directory holds a cluster, and the command line names another.
+    #[error(
+        "{what} belongs to a different cluster than the data directory {dir} (their CAs differ): to join that \
+         cluster, move the directory away and start with --join and the token; to keep this one, leave both out"
+    )]
+    OtherCluster {
+        /// The token, or a server.
+        what: String,
+        /// The data directory.
+        dir: PathBuf,
+    },
     /// An earlier start was to join a cluster and did not come to it.
     #[error(
         "this server was to join the cluster of {servers}, and has not: start it with --join and a token, or \
@@ -85,7 +106,7 @@ pub enum JoinError {
     #[error("join the cluster")]
     Misnamed(#[source] AskError),
     /// The cluster says no.
-    #[error("the cluster does not take this server: {0}")]
+    #[error("join refused: {0}")]
     Refused(Box<Status>),
     /// Nobody answers.
     #[error("join the cluster; no server answered for {} s", JOIN_MAX.as_secs())]
@@ -148,6 +169,11 @@ fn way(record: Option<Record>, has_log: bool, invited: bool) -> Way {
     }
 }
 
+/// Whether a server has been started in a data directory, or was restored into it.
+pub(crate) fn holds_cluster(dir: &Path) -> bool {
+    dir.join(skiff_store::DIR).exists() || !matches!(Record::load(dir), Ok(None))
+}
+
 /// Finds out who this server is, and joins a cluster if it has to.
 ///
 /// # Errors
@@ -167,23 +193,12 @@ pub(crate) async fn find_place(
                 let servers = servers.map_err(|source| JoinError::Mark { path, source })?;
                 return Err(JoinError::Unfinished { servers });
             }
-            if invited {
-                tracing::warn!(
-                    "the data directory holds a cluster: --join and its token are not used"
-                );
+            if !has_log && (invitation.token.is_some() || invitation.token_file.is_some()) {
+                return Err(JoinError::NoServers);
             }
             Ok(Record::founder(&applicant.name))
         }
-        Way::Member(record) => {
-            if invited {
-                let member = record.id;
-                tracing::info!(
-                    member,
-                    "already a member: --join and its token are not used"
-                );
-            }
-            Ok(record)
-        }
+        Way::Member(record) => Ok(record),
         Way::Join => {
             let path = dir.join(MARK);
             let mark = |source| JoinError::Mark {

@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::Audit;
-use crate::bootstrap;
 use crate::cluster::{self, Cluster};
+use crate::joining;
 use crate::listener;
 use crate::loops::{self, Heard};
 use crate::members::roster::Roster;
@@ -48,6 +48,10 @@ pub struct Server {
     pub address: SocketAddr,
     /// The URL for clients on this machine.
     pub url: String,
+    /// The URL for agents and other servers.
+    pub advertised_url: String,
+    /// Whether this start has created the cluster.
+    pub created_cluster: bool,
     /// The administrator's kubeconfig.
     pub kubeconfig: PathBuf,
     /// The file with the agents' join token.
@@ -75,6 +79,7 @@ impl Server {
         let lock = opening::take_data_dir(dir)?;
         let (listener, address) = opening::listen(config.listen)?;
         let url = format!("https://{}", local_name(address));
+        let created_cluster = !joining::holds_cluster(dir) && config.invitation.servers.is_empty();
         let (record, me) = place::find_place(&config, address).await?;
         let (roster, names) = (Roster::new(&record), place::names(&config, address));
         let (pki, unopened) = opening::read_files(&config, &record, &names).await?;
@@ -84,10 +89,7 @@ impl Server {
         let kubeconfig = pki.write_admin_kubeconfig(dir, &from_home, &urls(&roster.members()))?;
         let peers = Peers::new(record.id, dialling.clone(), roster.watch());
         let (store, hub) = opening::open_store(unopened, &roster, &peers).await?;
-        if store.is_leader() {
-            bootstrap::ensure(&store, dir, &pki, &me, &network).await?;
-        }
-        config.compare_network(bootstrap::network::settings(&store.state()));
+        opening::set_up(&config, &store, &pki, &me, &network).await?;
         peers.attach(store.clone());
 
         let (heard, stop) = (Heard::default(), CancellationToken::new());
@@ -118,6 +120,8 @@ impl Server {
             name: record.name,
             address,
             url,
+            advertised_url: format!("https://{}", place::advertised(&config, address)),
+            created_cluster,
             kubeconfig,
             agent_token: dir.join(Usage::Agent.file()),
             server_token: dir.join(Usage::Server.file()),

@@ -66,8 +66,9 @@ pub fn words(node: &str, why: Refusal) -> String {
              its agent with a new token (see `skiff token create`)"
         ),
         Refusal::OtherCa => format!(
-            "node {node} and the servers do not know each other's CA: if the cluster's CA was replaced, or an \
-             older backup restored, give its agent a new token (see `skiff token create`)"
+            "a server has a different CA than node {node}: it belongs to another cluster. If that server was \
+             rebuilt, start it with an empty --data-dir, --join and a token. Only if the cluster's CA was \
+             replaced, or an older backup restored, give the agent a new token (see `skiff token create`)"
         ),
         Refusal::Taken => format!(
             "another agent speaks for node {node}, with the same key: was the data directory copied? \

@@ -176,7 +176,7 @@ impl Drop for Link<'_> {
 impl Tunnel {
     /// Keeps a connection to one server for as long as it is polled.
     async fn keep(self: Arc<Self>, server: Server) {
-        let mut redial = Redial::new();
+        let (mut redial, mut told_of_ca) = (Redial::new(), false);
         loop {
             let word = Arc::new(Word::of(&server));
             let identity = Arc::clone(&self.identity.borrow());
@@ -185,7 +185,15 @@ impl Tunnel {
             // What is said of a certificate that was replaced meanwhile is no news.
             let current = Arc::ptr_eq(&identity, &self.identity.borrow());
             let refused = redial.learn(&word, Instant::now()).filter(|_| current);
+            told_of_ca &= !word.was_accepted();
             match ended {
+                Err(TunnelError::Dial { source, .. }) if source.is_of_other_ca() && current => {
+                    if !std::mem::replace(&mut told_of_ca, true) {
+                        tracing::warn!(
+                            "server {server} has a different CA: it belongs to another cluster"
+                        );
+                    }
+                }
                 _ if refused.is_some() => {}
                 Ok(()) if word.was_accepted() => {
                     tracing::info!(%server, "the server closed the connection");

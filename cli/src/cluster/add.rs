@@ -58,7 +58,7 @@ fn command(servers: &[&str], token: &str, args: &AddArgs) -> String {
 }
 
 /// A word as a shell reads it.
-fn quote(word: &str) -> String {
+pub(crate) fn quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/.:,-_@+=%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
         return word.to_owned();

@@ -1,5 +1,6 @@
 //! Servers in this process, on sockets of this machine: joining and its refusals, looking, leaving.
 
+mod restarts;
 mod succession;
 
 use std::path::Path;

@@ -28,7 +28,7 @@ pub struct ServerConfig {
     pub advertise: Option<String>,
     /// Its name among the servers; by default the one that it had before, or this machine's.
     pub name: Option<String>,
-    /// The cluster to join; not looked at once this server is a member of one.
+    /// The cluster to join; once this server is a member, it must not be another cluster.
     pub invitation: Invitation,
     /// The addresses of pods, for a cluster that is made by this server; by default 10.42.0.0/16, or
     /// the next range that is not taken.

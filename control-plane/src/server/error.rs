@@ -31,6 +31,14 @@ pub enum ServerError {
         /// The directory.
         path: PathBuf,
     },
+    /// The data directory is an agent's.
+    #[error(
+        "{path} is an agent's data directory; give the server its own --data-dir, such as /var/lib/skiff"
+    )]
+    AgentDir {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The address is taken or not ours.
     #[error("listen on {address}")]
     Listen {
@@ -50,7 +58,7 @@ pub enum ServerError {
     #[error("use the ranges of addresses")]
     Network(#[source] SettingsError),
     /// Who this server is.
-    #[error("find this server's place in the cluster")]
+    #[error(transparent)]
     Join(#[from] JoinError),
     /// Keys and certificates.
     #[error("prepare keys and certificates")]

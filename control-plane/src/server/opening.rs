@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_engine::State;
+use skiff_engine::network::Settings;
 use skiff_store::open::{self, Stopped};
 use skiff_store::private;
 use skiff_store::watch::WatchHub;
@@ -14,11 +15,15 @@ use skiff_store::{News, OpenError, Store, StoreConfig};
 use tokio::net::TcpListener;
 
 use super::{ServerConfig, ServerError};
+use crate::members::Member;
 use crate::members::record::Record;
 use crate::members::roster::Roster;
 use crate::peers::Peers;
 use crate::pki::{Pki, ServerNames};
-use crate::recovery;
+use crate::{bootstrap, joining, recovery};
+
+/// The file by which an agent's data directory is recognised.
+const AGENT_KEY: &str = "agent.pem";
 
 /// Recent changes kept for watches, in bytes of objects.
 const HISTORY_BYTES: usize = 64 << 20;
@@ -37,6 +42,10 @@ pub(super) async fn read_files(
     // A log makes its server a founder for good. Certificates that are there already must prove usable before that.
     let found = server.data_dir.join("pki").exists().then(open_pki);
     let found = found.transpose()?;
+    let has_log = server.data_dir.join(skiff_store::DIR).exists();
+    if let Some(pki) = found.as_ref().filter(|_| has_log) {
+        joining::check_restart(&server.data_dir, &server.invitation, record, pki).await?;
+    }
     let (dir, key) = (server.data_dir.clone(), server.storage_key.clone());
     let (member, founders) = (record.id, record.founders.clone());
     let reading = tokio::task::spawn_blocking(move || {
@@ -74,6 +83,21 @@ pub(super) async fn open_store(
     Ok((store, hub))
 }
 
+/// Creates the system's objects if this server leads, and warns of flags that the cluster ignores.
+pub(super) async fn set_up(
+    config: &ServerConfig,
+    store: &Store,
+    pki: &Pki,
+    me: &Member,
+    network: &Settings,
+) -> Result<(), ServerError> {
+    if store.is_leader() {
+        bootstrap::ensure(store, &config.data_dir, pki, me, network).await?;
+    }
+    config.compare_network(bootstrap::network::settings(&store.state()));
+    Ok(())
+}
+
 /// Listens where it is wanted; port 0 takes a free one.
 pub(super) fn listen(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr), ServerError> {
     let failed = |source| ServerError::Listen {
@@ -87,6 +111,11 @@ pub(super) fn listen(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr), Se
 
 /// Locks a data directory that a server can work in.
 pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
+    // Older versions let the two share a directory; such a server must still start.
+    if dir.join(AGENT_KEY).exists() && !joining::holds_cluster(dir) {
+        let path = dir.to_owned();
+        return Err(ServerError::AgentDir { path });
+    }
     let lock = lock_data_dir(dir)?;
     recovery::refuse_unfinished(dir)?;
     Ok(lock)

@@ -56,7 +56,7 @@ pub(crate) fn host_name() -> String {
 }
 
 /// `HOST:PORT` at which others reach this server.
-fn advertised(config: &ServerConfig, address: SocketAddr) -> String {
+pub(super) fn advertised(config: &ServerConfig, address: SocketAddr) -> String {
     let port = address.port();
     match &config.advertise {
         Some(host) if has_port(host) => host.clone(),

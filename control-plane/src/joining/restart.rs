@@ -1,0 +1,187 @@
+//! Checks `--join` and the token of a server that is a member already. They are not needed any more, and the
+//! command line of its first start must keep working, but one that names another cluster is a mistake.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::{Invitation, JoinError, address_of};
+use crate::ask::{Ask, AskError};
+use crate::members::record::Record;
+use crate::pki::{Pki, joining_tls};
+
+/// How long the start waits for a server that `--join` names.
+const PROBE_MAX: Duration = Duration::from_secs(2);
+
+/// What is known without asking anybody.
+#[derive(Clone, Copy, Debug)]
+struct Facts {
+    /// The token is for a CA that this server does not trust.
+    has_foreign_token: bool,
+    /// The CA was rotated or the cluster restored: an old token may be for an earlier CA of this cluster.
+    may_have_had_other_ca: bool,
+    /// This server created its cluster, and no other has joined it.
+    is_lone_founder: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    Start,
+    Refuse,
+    /// Refuse if a server of `--join` has the token's CA.
+    AskForTokensCa,
+    /// Refuse if a server of `--join` does not have this server's CA.
+    AskForOwnCa,
+}
+
+/// A member that joined earlier never depends on what is at the `--join` address today: that host may have
+/// been rebuilt, and the quorum needs this server all the more.
+const fn verdict(facts: Facts) -> Verdict {
+    match facts {
+        Facts {
+            has_foreign_token: true,
+            may_have_had_other_ca: false,
+            ..
+        } => Verdict::Refuse,
+        Facts {
+            is_lone_founder: true,
+            ..
+        } => Verdict::AskForOwnCa,
+        Facts {
+            has_foreign_token: true,
+            ..
+        } => Verdict::AskForTokensCa,
+        Facts { .. } => Verdict::Start,
+    }
+}
+
+/// Refuses a token or a `--join` of another cluster than that of the data directory.
+///
+/// # Errors
+/// [`JoinError::OtherCluster`].
+pub(crate) async fn check_restart(
+    dir: &Path,
+    invitation: &Invitation,
+    record: &Record,
+    pki: &Pki,
+) -> Result<(), JoinError> {
+    let (authorities, founder) = (pki.authorities(), Record::founder(""));
+    // The token's file may have been removed since the first start.
+    let tokens_ca = invitation
+        .token()
+        .ok()
+        .map(|token| token.ca_hash().to_owned());
+    let foreign = tokens_ca.filter(|hash| !authorities.hashes().contains(hash));
+    let facts = Facts {
+        has_foreign_token: foreign.is_some(),
+        may_have_had_other_ca: authorities.step() > 0 || record.founders != founder.founders,
+        is_lone_founder: record.id == founder.id && record.members.len() <= 1,
+    };
+    let refuse = |what: String| {
+        Err(JoinError::OtherCluster {
+            what,
+            dir: dir.to_owned(),
+        })
+    };
+    let question = match verdict(facts) {
+        Verdict::Start => None,
+        Verdict::Refuse => return refuse("the join token".into()),
+        Verdict::AskForTokensCa => foreign.map(|hash| (hash, true)),
+        Verdict::AskForOwnCa => Some((pki.ca_hash(), false)),
+    };
+    if let Some((hash, bad_answer)) = question {
+        for address in invitation
+            .servers
+            .iter()
+            .filter_map(|url| address_of(url).ok())
+        {
+            if has_ca(&address, &hash).await == Some(bad_answer) {
+                return refuse(format!("the server at {address}"));
+            }
+        }
+    }
+    match (invitation.servers.is_empty(), facts.is_lone_founder) {
+        (true, _) => {}
+        (false, true) => tracing::warn!(
+            "--join is ignored: the data directory holds a cluster of which this is the only server. To join \
+             another cluster, move the directory away"
+        ),
+        (false, false) => tracing::info!(
+            member = record.id,
+            "already a member: --join and its token are not used"
+        ),
+    }
+    Ok(())
+}
+
+/// Whether a server's certificate is of the CA with this hash; `None` if it is unreachable. Sends no request.
+async fn has_ca(address: &str, hash: &str) -> Option<bool> {
+    let tls = Arc::new(joining_tls(hash).ok()?);
+    let ask = Ask {
+        address,
+        tls,
+        path: "/",
+        token: None,
+    };
+    match timeout(PROBE_MAX, ask.dial()).await.ok()? {
+        Ok(_) | Err(AskError::Misnamed { .. }) => Some(true),
+        Err(AskError::Stranger { .. }) => Some(false),
+        Err(AskError::Unreachable { .. } | AskError::Broken { .. } | AskError::Refused(_)) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sure_mistake_stops_a_restart() {
+        let cases = [
+            (
+                "the command line with which it joined",
+                false,
+                false,
+                false,
+                Verdict::Start,
+            ),
+            (
+                "the same after a rotation",
+                true,
+                true,
+                false,
+                Verdict::AskForTokensCa,
+            ),
+            (
+                "a token of another cluster",
+                true,
+                false,
+                false,
+                Verdict::Refuse,
+            ),
+            (
+                "--join added to an accidental founder",
+                true,
+                false,
+                true,
+                Verdict::Refuse,
+            ),
+            (
+                "the same without a token",
+                false,
+                false,
+                true,
+                Verdict::AskForOwnCa,
+            ),
+        ];
+        for (name, has_foreign_token, may_have_had_other_ca, is_lone_founder, expected) in cases {
+            let facts = Facts {
+                has_foreign_token,
+                may_have_had_other_ca,
+                is_lone_founder,
+            };
+            assert_eq!(verdict(facts), expected, "{name}");
+        }
+    }
+}
