@@ -1,5 +1,6 @@
 //! `skiff describe`: all about objects, for people.
 
+mod claim;
 mod ingress;
 mod network;
 mod node;
@@ -62,6 +63,10 @@ async fn describe(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Strin
         Kind::ReplicaSet => {
             let pods = workload::pods(cluster, object).await?;
             workload::replica_set(object, &pods, &mut sheet);
+        }
+        Kind::CronJob => workload::cron_job(object, &mut sheet),
+        Kind::PersistentVolumeClaim => {
+            claim::describe(object, claim::users(cluster, object).await, &mut sheet)
         }
         Kind::Secret => other::secret(object, &mut sheet),
         Kind::Service => {

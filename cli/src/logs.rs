@@ -1,25 +1,20 @@
 //! `skiff logs`: what containers print, of one pod or of several at once.
 
+mod follow;
+
 use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Subresource};
 use skiff_client::request::object_path;
-use skiff_client::{ClientError, ListOptions, Request};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use skiff_client::{ListOptions, Request};
 
 use crate::args::LogsArgs;
+use crate::cluster::quote;
 use crate::connect::Cluster;
 use crate::error::CliError;
-use crate::{json, print, resource};
+use crate::{json, print, resource, session};
 
 /// Lines per container if pods are chosen by label and nothing is said, as in kubectl.
 const SELECTED_TAIL: i64 = 10;
-
-/// Logs that are followed at once; more would read as noise.
-const FOLLOWED_MAX: usize = 50;
-
-/// Lines on their way to the terminal; a slow terminal holds the streams back.
-const QUEUE: usize = 256;
 
 /// The annotation that says which of several containers is meant.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
@@ -34,6 +29,13 @@ struct Source {
 /// Runs the verb.
 pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliError> {
     let (pods, container) = pods(cluster, args).await?;
+    if let Some(selector) = &args.selector
+        && args.follow
+        && !args.previous
+        && !pods.is_empty()
+    {
+        return follow::selected(cluster, args, selector, pods).await;
+    }
     let mut sources = Vec::new();
     for pod in &pods {
         let names = containers(pod, container.as_deref(), args.all_containers)?;
@@ -55,13 +57,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
         }
         return outcome;
     }
-    if sources.len() > FOLLOWED_MAX {
-        return Err(CliError::Usage(format!(
-            "{} logs cannot be followed at once, only {FOLLOWED_MAX}; choose fewer pods",
-            sources.len()
-        )));
-    }
-    follow_all(cluster, args, sources).await
+    follow::all(cluster, args, sources).await
 }
 
 /// Goes on with the other containers where one has no log; ends where the output is gone.
@@ -120,7 +116,7 @@ async fn pods(
     Ok((vec![pod_of(cluster, kind, &object).await?], container))
 }
 
-/// One of the pods that a workload selects, as kubectl chooses: the first by name.
+/// One of the pods that a workload selects, as kubectl chooses: a ready one if there is one.
 async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, CliError> {
     let selector = object
         .pointer("/spec/selector")
@@ -146,14 +142,16 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
         .items;
     pods.sort_by(|a, b| json::name(a).cmp(json::name(b)));
     let count = pods.len();
-    let Some(pod) = pods.into_iter().next() else {
+    let Some(pod) = session::best_pod(&pods).or(pods.first()).cloned() else {
         let name = resource::display_object(kind, object);
         return Err(CliError::Usage(format!("{name} has no pods yet")));
     };
     if count > 1 {
         print::note(&format!(
-            "Found {count} pods, using pod/{}",
-            json::name(&pod)
+            "Found {count} pods, using pod/{}\nFor all of them: skiff logs -n {} -l {} --prefix",
+            json::name(&pod),
+            json::namespace(object),
+            quote(&selector.to_string())
         ));
     }
     Ok(pod)
@@ -214,17 +212,20 @@ pub(crate) fn containers(
 fn request(args: &LogsArgs, source: &Source) -> Request {
     let selected = args.selector.is_some().then_some(SELECTED_TAIL);
     let tail = args.tail.or(selected).filter(|lines| *lines >= 0);
+    let since = args.since.map(|since| since.as_secs().max(1));
+    whole(args, source)
+        .query_opt("tailLines", tail.map(|lines| lines.to_string()))
+        .query_opt("sinceSeconds", since.map(|seconds| seconds.to_string()))
+}
+
+/// The request for a log from its first line.
+fn whole(args: &LogsArgs, source: &Source) -> Request {
     Request::get(object_path(&source.pod, Some(Subresource::Log)))
         .accept("*/*")
         .query("container", source.container.clone())
         .query_opt("follow", args.follow.then_some("true"))
         .query_opt("previous", args.previous.then_some("true"))
         .query_opt("timestamps", args.timestamps.then_some("true"))
-        .query_opt("tailLines", tail.map(|lines| lines.to_string()))
-        .query_opt(
-            "sinceSeconds",
-            args.since.map(|since| since.as_secs().max(1).to_string()),
-        )
 }
 
 /// Copies a log as it is: it need not be text.
@@ -254,50 +255,6 @@ impl Source {
     fn prefix(&self) -> String {
         format!("[pod/{}/{}] ", self.pod.name, self.container)
     }
-}
-
-/// Follows several logs; their lines come as they come, but whole.
-async fn follow_all(
-    cluster: &Cluster,
-    args: &LogsArgs,
-    sources: Vec<Source>,
-) -> Result<(), CliError> {
-    let (sender, mut received) = mpsc::channel::<String>(QUEUE);
-    let mut tasks: JoinSet<(Source, Result<(), ClientError>)> = JoinSet::new();
-    for source in sources {
-        let prefix = if args.prefix {
-            source.prefix()
-        } else {
-            String::new()
-        };
-        let (client, sender) = (cluster.client.clone(), sender.clone());
-        let request = request(args, &source);
-        tasks.spawn(async move {
-            let copy = async {
-                let mut lines = client.stream(request).await?.lines();
-                while let Some(line) = lines.next().await? {
-                    let line = format!("{prefix}{}", String::from_utf8_lossy(&line));
-                    if sender.send(line).await.is_err() {
-                        break;
-                    }
-                }
-                Ok(())
-            };
-            let ended = copy.await;
-            (source, ended)
-        });
-    }
-    drop(sender);
-    while let Some(line) = received.recv().await {
-        print::line(&line)?;
-    }
-    let mut outcome = Ok(());
-    while let Some(ended) = tasks.join_next().await {
-        if let Ok((source, Err(error))) = ended {
-            tell(error.into(), &source, &mut outcome)?;
-        }
-    }
-    outcome
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::mpsc;
 
+pub(crate) use self::pick::best as best_pod;
 use crate::error::CliError;
 use crate::print;
 

@@ -38,7 +38,16 @@ async fn add(
     let wanted =
         json!({"name": name, "groups": groups, "ttlSeconds": ttl.as_secs(), "server": server});
     let made = post(cluster, "/skiff/v1/users", &wanted).await?;
-    print::text(json::text(&made, "/kubeconfig"))?;
+    let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
+    if cluster.namespace_named {
+        // Done here, so that it also works with older servers. JSON quotes a name as YAML reads it.
+        let context = format!(
+            "\n  context:\n    namespace: {}\n",
+            json!(cluster.namespace)
+        );
+        kubeconfig = kubeconfig.replacen("\n  context:\n", &context, 1);
+    }
+    print::text(&kubeconfig)?;
     print::note(&format!(
         "It is good until {}. A binding gives rights, for example:\n  \
          kubectl create rolebinding {name} --user {name} --clusterrole edit --namespace {}",

@@ -1,4 +1,4 @@
-//! `describe deployment` and `describe replicaset`.
+//! `describe` of Deployments, ReplicaSets and CronJobs.
 
 use serde_json::Value;
 use skiff_api::{Kind, LabelSelector};
@@ -10,6 +10,14 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::json;
 use skiff_api::jsonpath::shown;
+
+/// The columns of a table of conditions: heading and field.
+pub(super) const CONDITIONS: [(&str, &str); 4] = [
+    ("Type", "type"),
+    ("Status", "status"),
+    ("Reason", "reason"),
+    ("Message", "message"),
+];
 
 /// The ReplicaSets of a Deployment.
 pub(super) async fn replica_sets(
@@ -75,13 +83,7 @@ pub(super) fn deployment(object: &Value, sets: &[Value], sheet: &mut Sheet) {
         sheet.field(0, "RollingUpdateStrategy", &text);
     }
     pod_template(object, sheet);
-    let columns = [
-        ("Type", "type"),
-        ("Status", "status"),
-        ("Reason", "reason"),
-        ("Message", "message"),
-    ];
-    sheet.conditions(object, &columns);
+    sheet.conditions(object, &CONDITIONS);
     let revision = json::annotation(object, "deployment.kubernetes.io/revision");
     let (new, old): (Vec<&Value>, Vec<&Value>) = sets
         .iter()
@@ -124,13 +126,46 @@ pub(super) fn replica_set(object: &Value, pods: &[Value], sheet: &mut Sheet) {
     );
     sheet.field(0, "Pods Status", &counts);
     pod_template(object, sheet);
-    let columns = [
-        ("Type", "type"),
-        ("Status", "status"),
-        ("Reason", "reason"),
-        ("Message", "message"),
+    sheet.conditions(object, &CONDITIONS);
+}
+
+pub(super) fn cron_job(object: &Value, sheet: &mut Sheet) {
+    sheet.metadata(object);
+    let fields = |rows: &[(&str, &str)], sheet: &mut Sheet| {
+        for (name, pointer) in rows {
+            let value = object.pointer(pointer).map(shown);
+            sheet.field(0, name, value.as_deref().unwrap_or("<unset>"));
+        }
+    };
+    let spec = [
+        ("Schedule", "/spec/schedule"),
+        ("Time Zone", "/spec/timeZone"),
+        ("Concurrency Policy", "/spec/concurrencyPolicy"),
+        ("Suspend", "/spec/suspend"),
+        (
+            "Successful Job History Limit",
+            "/spec/successfulJobsHistoryLimit",
+        ),
+        ("Failed Job History Limit", "/spec/failedJobsHistoryLimit"),
+        ("Starting Deadline Seconds", "/spec/startingDeadlineSeconds"),
+        ("Parallelism", "/spec/jobTemplate/spec/parallelism"),
+        ("Completions", "/spec/jobTemplate/spec/completions"),
     ];
-    sheet.conditions(object, &columns);
+    fields(&spec, sheet);
+    pod_template(json::at(object, "/spec/jobTemplate"), sheet);
+    let status = [
+        ("Last Schedule Time", "/status/lastScheduleTime"),
+        ("Last Successful Time", "/status/lastSuccessfulTime"),
+    ];
+    fields(&status, sheet);
+    let active = json::items(object, "/status/active").iter();
+    sheet.list(
+        0,
+        "Active Jobs",
+        active
+            .map(|job| json::text(job, "/name").to_owned())
+            .collect(),
+    );
 }
 
 fn head(object: &Value, sheet: &mut Sheet) {

@@ -72,7 +72,8 @@ pub(super) async fn pod(
     }
 }
 
-fn best(pods: &[Value]) -> Option<&Value> {
+/// The running pod that has been ready for longest.
+pub(crate) fn best(pods: &[Value]) -> Option<&Value> {
     let running = pods
         .iter()
         .filter(|pod| text(pod, "/status/phase") == "Running");

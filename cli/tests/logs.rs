@@ -1,0 +1,74 @@
+//! `skiff logs` of workloads and selectors, against a server that answers from a table.
+
+#[cfg(test)]
+#[expect(dead_code, reason = "shared with the other test programs")]
+mod fake;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use fake::{Fake, shown, skiff};
+use serde_json::{Value, json};
+
+fn pod(name: &str, phase: &str, restarts: i64) -> Value {
+    let state = match phase {
+        "Pending" => json!({"waiting": {}}),
+        "Running" => json!({"running": {}}),
+        _ => json!({"terminated": {}}),
+    };
+    json!({"metadata": {"name": name, "namespace": "default", "uid": name, "resourceVersion": "2"},
+        "spec": {"restartPolicy": "OnFailure", "containers": [{"name": "c"}]},
+        "status": {"phase": phase, "containerStatuses": [{"name": "c", "state": state, "restartCount": restarts}]}})
+}
+
+fn list(pods: &[Value]) -> Value {
+    json!({"metadata": {"resourceVersion": "1"}, "items": pods})
+}
+
+#[test]
+fn a_selector_is_followed_through_a_rollout_and_a_restart() {
+    let events = [
+        ("DELETED", pod("old", "Succeeded", 0)),
+        ("ADDED", pod("new", "Pending", 0)),
+        ("MODIFIED", pod("new", "Running", 0)),
+        ("MODIFIED", pod("new", "Running", 1)),
+        ("MODIFIED", pod("new", "Succeeded", 1)),
+    ];
+    let watches = AtomicUsize::new(0);
+    let fake = Fake::start(move |asked| match asked.target.as_str() {
+        log if log.contains("/log?") => (200, json!(log.contains("tailLines"))),
+        watch if watch.contains("watch=") => {
+            let next = watches
+                .fetch_add(1, Ordering::Relaxed)
+                .min(events.len() - 1);
+            let (change, pod) = events.get(next).unwrap();
+            (200, json!({"type": change, "object": pod}))
+        }
+        _ => (200, list(&[pod("old", "Running", 0)])),
+    });
+    let output = skiff(&fake, &["logs", "-l", "app=web", "-f", "--prefix"]);
+    assert!(output.status.success(), "{}", shown(&output));
+    let text = String::from_utf8(output.stdout).unwrap();
+    let mut lines: Vec<&str> = text.lines().collect();
+    lines.sort_unstable();
+    // Only the pod that was there at the start is cut to its last lines.
+    assert_eq!(
+        lines,
+        ["[pod/new/c] false", "[pod/new/c] false", "[pod/old/c] true"]
+    );
+}
+
+#[test]
+fn a_service_shows_a_running_pod_and_says_how_to_see_all() {
+    let fake = Fake::start(|asked| match asked.target.as_str() {
+        log if log.contains("/log?") => (200, json!(1)),
+        service if service.contains("/services/") => (
+            200,
+            json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"selector": {"app": "web"}}}),
+        ),
+        _ => (200, list(&[pod("a", "Pending", 0), pod("b", "Running", 0)])),
+    });
+    assert_eq!(
+        shown(&skiff(&fake, &["logs", "svc/web"])),
+        "1! Found 2 pods, using pod/b\n! For all of them: skiff logs -n default -l app=web --prefix\n"
+    );
+}
