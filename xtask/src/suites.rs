@@ -22,6 +22,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("faults_input", &[Docker]),
     ("faults_server", &[Mounts]),
     ("fencing", &[Nodes]),
+    ("first_steps", &[Docker]),
     ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
     ("full::nfs", &[Hosts, Docker, Busybox, Clients, Guest]),
     ("gateway", &[Docker, Kubectl, Pebble]),

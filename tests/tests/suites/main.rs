@@ -14,6 +14,7 @@ mod faults_agent;
 mod faults_input;
 mod faults_server;
 mod fencing;
+mod first_steps;
 mod full;
 mod gateway;
 mod gateway_agent;
