@@ -25,7 +25,7 @@ use crate::body::{self, BODY_MAX, ByteStream, ERROR_BODY_MAX};
 use crate::config::{ClientConfig, Server, Token, Writes};
 use crate::error::{ClientError, ConfigError};
 use crate::fleet::{Course, Fleet};
-use crate::request::Request;
+use crate::request::{REPLY_TIMEOUT, Request};
 use crate::retry::{self, Attempts, Effect, Failure, Verdict};
 use crate::tls::{self, Identity, Trust};
 use crate::transport::{self, Body, SendError};
@@ -256,7 +256,10 @@ impl Client {
             .message(transport.server(), request, body)
             .map_err(Failed::Final)?;
         let dial_limit = trip.attempts.dial_limit();
-        let reply_limit = request.timeout.min(self.0.reply_timeout);
+        let reply_limit = match request.timeout {
+            REPLY_TIMEOUT => REPLY_TIMEOUT.min(self.0.reply_timeout),
+            own => own,
+        };
         let answer = transport.send(message, dial_limit, reply_limit).await;
         if let (Some(on_warning), Ok(response)) = (&self.0.on_warning, &answer) {
             on_warning.read(response.headers());

@@ -33,7 +33,7 @@ pub struct ClientConfig {
     pub user_agent: String,
     /// What may become of a write whose answer was lost.
     pub writes: Writes,
-    /// How long the head of any answer may take; a request may allow less. Default
+    /// How long the head of an answer may take, unless the request sets its own timeout. Default
     /// [`REPLY_TIMEOUT`].
     pub reply_timeout: Duration,
     /// Who is told what servers warn of; nobody by default.

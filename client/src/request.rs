@@ -27,7 +27,7 @@ pub struct Request {
     pub content_type: Option<&'static str>,
     /// The body.
     pub body: Bytes,
-    /// How long the head of the answer may take.
+    /// How long the head of the answer may take. Any value but [`REPLY_TIMEOUT`] overrides the client's limit.
     pub timeout: Duration,
 }
 

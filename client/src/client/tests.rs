@@ -54,6 +54,25 @@ async fn each_protocol_carries_requests_over_one_connection() {
 }
 
 #[tokio::test]
+async fn a_request_s_own_timeout_overrides_the_client_s() {
+    // The kernel accepts connections, and nobody answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", silent.local_addr().unwrap());
+    let mut config = Fake::start(Speak::Plain, |_| ok("")).await.config();
+    config.servers = vec![server.parse().unwrap()];
+    let [short, long] = [20, 60].map(Duration::from_millis);
+    config.reply_timeout = short;
+    let client = Client::new(config).unwrap();
+    for (timeout, expected) in [(REPLY_TIMEOUT, short), (long, long)] {
+        let mut request = Request::new(http::Method::POST, "/");
+        request.timeout = timeout;
+        let error = client.bytes(request).await.unwrap_err();
+        let is_expected = matches!(error, ClientError::Timeout { after, .. } if after == expected);
+        assert!(is_expected, "{error:?}");
+    }
+}
+
+#[tokio::test]
 async fn errors_say_what_happened() {
     let fake = Fake::start(H2, |line| match line {
         "GET /api/v1/namespaces/shop/pods/front" => status(Reason::NotFound),
