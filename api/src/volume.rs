@@ -1,5 +1,9 @@
 //! Claims and persistent volumes as servers, agents and the command line read them.
 
+pub mod trailer;
+
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -24,6 +28,12 @@ pub const BACKUP_EVERY: &str = "skiff.io/backup-every";
 pub const LAST_BACKUP: &str = "skiff.io/last-backup";
 /// Annotation of a volume: when its last backup began.
 pub const LAST_BACKUP_AT: &str = "skiff.io/last-backup-at";
+/// Annotation of a copy: the warning of the archive that filled it, such as that a file shrank.
+pub const BACKUP_WARNING: &str = "skiff.io/backup-warning";
+/// Annotation of an incomplete copy: when it was last known to be written. It expires a day later.
+pub const COPYING_AT: &str = "skiff.io/copying-at";
+/// How often the writer of a copy renews [`COPYING_AT`].
+pub const RENEW_COPY_EVERY: Duration = Duration::from_secs(3600);
 
 /// A change of objects before or after a claim's data is copied.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -109,6 +119,27 @@ pub fn capacity(volume: &Value) -> i64 {
 #[must_use]
 pub fn used(volume: &Value) -> Option<i64> {
     json::annotation(volume, USED).parse().ok()
+}
+
+/// Whether a volume is a copy that is still being written, or whose backup, restore or move was interrupted.
+#[must_use]
+pub fn is_incomplete(volume: &Value) -> bool {
+    !json::annotation(volume, COPY_OF).is_empty() && json::annotation(volume, TAKEN).is_empty()
+}
+
+/// The warning about a volume, if it is an incomplete copy of this claim that nobody has deleted.
+#[must_use]
+pub fn leftover_warning(volume: &Value, claim: &Key) -> Option<String> {
+    let is_leftover = is_incomplete(volume)
+        && json::annotation(volume, COPY_OF) == format!("{}/{}", claim.namespace, claim.name)
+        && at(volume, "/metadata/deletionTimestamp").is_null();
+    let name = json::name(volume);
+    is_leftover.then(|| {
+        format!(
+            "the copy pv/{name} is marked incomplete: it was interrupted, or is still being written; \
+             `skiff delete pv {name}` removes it"
+        )
+    })
 }
 
 /// Whether a managed volume's directory may have this name.

@@ -4,7 +4,6 @@
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
-use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _, stream};
@@ -20,14 +19,10 @@ use tokio::io::AsyncReadExt as _;
 use crate::args::{Connection, ImageCommand, LoadArgs};
 use crate::connect;
 use crate::error::CliError;
-use crate::{json, print, process};
+use crate::{json, print, process, progress};
 
-/// How long the whole may take; the server gives up long before that if nothing moves.
-const LOAD_MAX: Duration = Duration::from_secs(6 * 3600);
 /// Bytes read from a file at once.
 const PIECE: usize = 64 << 10;
-/// Between two words about how much was sent.
-const NEWS_EVERY: Duration = Duration::from_secs(5);
 
 type Archive = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
@@ -52,14 +47,11 @@ async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> 
         .list::<Value>(Kind::Node, None, &options)
         .await?;
     let mut request = Request::new(Method::POST, "/skiff/v1/images");
-    request.timeout = LOAD_MAX;
     for node in &args.nodes {
         request = request.query("node", node);
     }
-    let answer = cluster
-        .client
-        .upload(&request, counted(archive).boxed())
-        .await?;
+    let size = std::fs::metadata(&args.image).ok().map(|file| file.len());
+    let answer = progress::upload(&cluster.client, request, archive.boxed(), size).await?;
     let answer: Value = serde_json::from_slice(&answer)
         .map_err(|source| process::process("cannot read the server's answer", source))?;
     report(&answer)
@@ -95,21 +87,6 @@ pub(crate) fn pieces(file: File) -> Archive {
         Ok::<_, io::Error>((read > 0).then(|| (piece.freeze(), file)))
     });
     pieces.boxed()
-}
-
-/// Says now and then how much was sent.
-fn counted(
-    archive: impl Stream<Item = io::Result<Bytes>>,
-) -> impl Stream<Item = io::Result<Bytes>> {
-    const MB: usize = 1_000_000;
-    let (mut sent, mut told) = (0, Instant::now());
-    archive.inspect(move |piece| {
-        sent += piece.as_ref().map_or(0, Bytes::len);
-        if told.elapsed() >= NEWS_EVERY {
-            told = Instant::now();
-            print::note(&format!("{} MB sent", sent / MB));
-        }
-    })
 }
 
 /// Prints what became of the image on each node.

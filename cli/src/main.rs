@@ -34,6 +34,7 @@ mod node;
 mod patch;
 mod print;
 mod process;
+mod progress;
 mod ranges;
 mod resource;
 mod rollout;

@@ -7,7 +7,9 @@ mod list;
 use http::Method;
 use serde_json::{Value, json};
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::{self, BACKUP_EVERY, BACKUP_TO, LAST_BACKUP, Purpose, Step, TAKEN};
+use skiff_api::volume::{
+    self, BACKUP_EVERY, BACKUP_TO, BACKUP_WARNING, LAST_BACKUP, Purpose, Step, TAKEN,
+};
 use skiff_api::{Key, Kind};
 use skiff_client::{Client, DeleteOptions, Patch, Request, WriteOptions};
 
@@ -15,6 +17,7 @@ use crate::args::{Connection, VolumeCommand};
 use crate::connect::{self, Cluster};
 use crate::error::CliError;
 use crate::{age, print};
+use data::Copied;
 
 /// Runs one of the verbs.
 pub(crate) async fn run(connection: &Connection, verb: VolumeCommand) -> Result<(), CliError> {
@@ -91,20 +94,20 @@ impl<'a> Claim<'a> {
             return Err(CliError::Usage(format!("--every {why}")));
         }
         let (from, taken) = (format!("pv/{}", self.volume_name()?), age::now().rfc3339());
-        if let Some(node) = to.strip_prefix("node/") {
-            let (copy, _) = self.copy(&from, Some(node.into()), Purpose::Backup).await?;
-            self.step(Step::Record {
-                place: format!("pv/{copy}"),
-                taken,
-            })
-            .await?;
+        let warning = if let Some(node) = to.strip_prefix("node/") {
+            let (copy, copied) = self.copy(&from, Some(node.into()), Purpose::Backup).await?;
+            if let Some(warning) = &copied.warning {
+                self.annotate(&copy, json!({BACKUP_WARNING: warning}))
+                    .await?;
+            }
+            let place = format!("pv/{copy}");
+            self.step(Step::Record { place, taken }).await?;
+            copied.warning
         } else if to.starts_with("s3://") {
-            data::copy(self.client, &from, to).await?;
-            self.step(Step::Record {
-                place: to.into(),
-                taken,
-            })
-            .await?;
+            let copied = data::copy(self.client, &from, to).await?;
+            let place = to.into();
+            self.step(Step::Record { place, taken }).await?;
+            copied.warning
         } else if every.is_some() {
             return Err(CliError::Usage(
                 "--every needs --to node/NAME or s3://BUCKET/KEY".into(),
@@ -114,13 +117,20 @@ impl<'a> Claim<'a> {
                 "--to takes a file, not standard output".into(),
             ));
         } else {
+            let size = volume::used(&self.volume).map(i64::unsigned_abs);
             // An interrupted download removes its file.
             tokio::select! {
-                done = data::download(self.client, &from, to.as_ref()) => done?,
+                done = data::download(self.client, &from, to.as_ref(), size) => done?,
                 Ok(()) = crate::process::until_stopped() => return Err(CliError::Failed("interrupted".into())),
             }
-        }
+        };
         print::line(&format!("{} is backed up to {to}", self.key.name))?;
+        if let Some(warning) = warning {
+            print::warning(&format!(
+                "the backup is incomplete: {warning}; stop the writer and back up again"
+            ));
+        }
+        self.warn_of_leftovers().await;
         print::note(
             "Files are copied one by one. Of a running database, only a dump is sure to be usable.",
         );
@@ -130,15 +140,32 @@ impl<'a> Claim<'a> {
         }
     }
 
+    /// Names the claim's incomplete copies. The backup is done, so a failure to list them is no error.
+    async fn warn_of_leftovers(&self) {
+        let all = skiff_client::ListOptions::default();
+        let volumes = self
+            .client
+            .list::<Value>(Kind::PersistentVolume, None, &all)
+            .await;
+        for copy in volumes.iter().flat_map(|volumes| &volumes.items) {
+            if let Some(warning) = volume::leftover_warning(copy, &self.key) {
+                print::warning(&warning);
+            }
+        }
+    }
+
+    async fn annotate(&self, volume: &str, annotations: Value) -> Result<(), CliError> {
+        let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+        self.client
+            .patch::<Value>(&volume_key(volume), None, &patch, &WriteOptions::default())
+            .await?;
+        Ok(())
+    }
+
     async fn schedule(&self, plan: Option<(&str, &str)>) -> Result<(), CliError> {
         let (to, every) = plan.unzip();
-        let patch = Patch::Merge(
-            json!({"metadata": {"annotations": {BACKUP_TO: to, BACKUP_EVERY: every}}}),
-        );
-        let key = volume_key(self.volume_name()?);
-        self.client
-            .patch::<Value>(&key, None, &patch, &WriteOptions::default())
-            .await?;
+        let annotations = json!({BACKUP_TO: to, BACKUP_EVERY: every});
+        self.annotate(self.volume_name()?, annotations).await?;
         print::line(&every.map_or_else(
             || "No more backups are scheduled".into(),
             |every| format!("The cluster repeats that every {every}"),
@@ -159,11 +186,16 @@ impl<'a> Claim<'a> {
             Some(source) => self.client.get(&volume_key(source)).await?,
             None => Value::Null,
         };
-        let (copy, packed) = self.copy(from, node, Purpose::Restore).await?;
+        if volume::is_incomplete(&source) {
+            print::warning(&format!(
+                "{from} is marked incomplete: it was interrupted, or is still being written"
+            ));
+        }
+        let (copy, copied) = self.copy(from, node, Purpose::Restore).await?;
         let filled: Value = self.client.get(&volume_key(&copy)).await?;
         self.switch(&copy).await?;
         let age = match if source.is_null() {
-            &packed
+            &copied.taken
         } else {
             annotation(&source, TAKEN)
         } {
@@ -174,6 +206,14 @@ impl<'a> Claim<'a> {
         print::line(&format!(
             "{name} is restored on node {node} from {from}; the backup {age}"
         ))?;
+        match copied
+            .warning
+            .as_deref()
+            .unwrap_or(annotation(&source, BACKUP_WARNING))
+        {
+            "" => {}
+            warning => print::warning(&format!("the backup is incomplete: {warning}")),
+        }
         if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
             print::warning(
                 "scheduled backups go to this same node and will fail; schedule them anew",
@@ -206,15 +246,19 @@ impl<'a> Claim<'a> {
         switched.map(drop)
     }
 
-    /// Fills a new copy. Returns its name, and the time that the archive tells.
+    /// Fills a new copy. Returns its name, and what the archive says.
     async fn copy(
         &self,
         from: &str,
         node: Option<String>,
         purpose: Purpose,
-    ) -> Result<(String, String), CliError> {
+    ) -> Result<(String, Copied), CliError> {
         let copy = self.step(Step::Reserve { node, purpose }).await?;
-        let copied = data::copy(self.client, from, &format!("pv/{copy}")).await;
+        let to = format!("pv/{copy}");
+        let copied = tokio::select! {
+            copied = Box::pin(data::copy(self.client, from, &to)) => copied,
+            never = self.renew(&copy) => match never {},
+        };
         if copied.is_err()
             && self
                 .client
@@ -227,6 +271,16 @@ impl<'a> Claim<'a> {
             ));
         }
         Ok((copy, copied?))
+    }
+
+    /// Keeps a copy from expiring while it is written.
+    async fn renew(&self, copy: &str) -> std::convert::Infallible {
+        loop {
+            tokio::time::sleep(volume::RENEW_COPY_EVERY).await;
+            let now = json!({(volume::COPYING_AT): age::now().rfc3339()});
+            // The next renewal is the retry.
+            drop(self.annotate(copy, now).await);
+        }
     }
 
     async fn step(&self, step: Step) -> Result<String, CliError> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Method, Request, Response, Uri};
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -66,7 +66,7 @@ impl Https {
     /// Sends a request with a whole address, without TLS if that begins with `http://`. The caller bounds the time.
     pub(crate) async fn open(
         &self,
-        mut request: Request<Bytes>,
+        mut request: Request<impl Into<axum::body::Body>>,
     ) -> Result<Response<Incoming>, Failed> {
         let uri = request.uri().clone();
         let authority = uri.authority().ok_or("its address names no host")?;
@@ -92,7 +92,7 @@ impl Https {
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // It ends when the answer is read or dropped.
         tokio::spawn(connection);
-        Ok(sender.send_request(request.map(Full::new)).await?)
+        Ok(sender.send_request(request.map(Into::into)).await?)
     }
 
     /// Sends a request and takes the whole answer, whatever its status is.

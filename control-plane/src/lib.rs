@@ -17,6 +17,7 @@
 //! | [`network`] | what nodes need to know of the network beside the objects |
 //! | `images` | which images workloads need, and images on their way to nodes |
 //! | `volumes` | the data of volumes: copied, measured, removed |
+//! | `s3`, `progress` | the S3 client; the progress of long transfers |
 //! | [`backup`], [`recovery`] | the way back after a disaster |
 //! | [`bootstrap`], `instance` | what a new cluster starts with, and what it is called on its nodes |
 
@@ -45,7 +46,9 @@ pub mod network;
 pub mod nodes;
 pub mod peers;
 pub mod pki;
+mod progress;
 pub mod recovery;
+mod s3;
 pub mod server;
 mod streams;
 pub(crate) mod succession;

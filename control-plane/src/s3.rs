@@ -1,190 +1,179 @@
-//! One object of an S3 bucket. Only servers know the bucket's keys. An upload goes in parts, and replaces the
-//! object only when all of them are there.
+//! A client for objects in S3: signed requests with retries. It knows nothing of what the objects hold.
 
+mod config;
+mod download;
+mod failure;
+mod retry;
+mod sigv4;
+mod upload;
+mod xml;
+
+use std::convert::Infallible;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use http::{Method, Response};
-use skiff_api::{Key, Kind, json};
-use skiff_engine::State;
-use tokio::io::AsyncReadExt as _;
-use tokio::time::timeout;
-use tokio_util::io::StreamReader;
+use tokio::time::{Instant, sleep, timeout};
 
-use super::sigv4::{Signer, encode};
-use super::transfer::Archive;
 use crate::https::{Https, roots};
+use crate::progress::{Progress, stalled};
+pub(crate) use config::{SECRET, Settings};
+use failure::Failure;
+use retry::Retries;
+use sigv4::Call;
+pub(crate) use upload::uploads_ended;
 
-/// The Secret in `kube-system` with the endpoint and the keys.
-const SECRET: &str = "skiff-s3";
-/// The size of the first parts. It is added after each thousand, so that 430 GiB fit into [`PARTS_MAX`].
-const PART: usize = 8 << 20;
-/// S3's limit.
-const PARTS_MAX: usize = 10_000;
-/// Attempts at each part: S3 fails some requests as a matter of course.
-const ATTEMPTS: usize = 3;
-/// How long a request may take, the upload of a part included.
-const REQUEST_MAX: Duration = Duration::from_secs(600);
-/// The longest answer in XML.
+/// A connection that moves no bytes for this long is given up, and its request is retried.
+const IDLE_MAX: Duration = Duration::from_secs(120);
+/// The longest XML response.
 const XML_MAX: usize = 64 << 10;
-/// The longest ETag of a part.
-const ETAG_MAX: usize = 256;
+/// The progress of a request body is counted in chunks of this size.
+const CHUNK: usize = 64 << 10;
 
-pub(super) struct S3Object {
-    address: String,
-    signer: Signer,
+/// One object of a bucket.
+pub(crate) struct S3Object {
+    url: String,
+    /// Called for each request, because a transfer can outlast temporary keys.
+    settings: Box<dyn Fn() -> Settings + Send + Sync>,
     https: Https,
+    progress: Progress,
+    /// Whether the endpoint has ever responded. Until then its address may be wrong.
+    has_responded: AtomicBool,
 }
 
 impl S3Object {
     /// The object at `s3://BUCKET/KEY`.
-    pub(super) fn at(state: &State, place: &str) -> io::Result<Self> {
-        let path = place
-            .strip_prefix("s3://")
-            .filter(|path| path.contains('/') && !path.split('/').any(str::is_empty));
-        let path = path.ok_or_else(|| {
-            io::Error::other(format!("{place} is not of the form s3://BUCKET/KEY"))
-        })?;
-        let secret = state.get(&Key::new(Kind::Secret, "kube-system", SECRET));
-        let secret = secret.map(skiff_api::Object::to_value).unwrap_or_default();
-        let setting = |name: &str| {
-            let bytes = STANDARD
-                .decode(json::at(&secret, "/data").get(name)?.as_str()?)
-                .ok()?;
-            Some(String::from_utf8_lossy(&bytes).trim().to_owned())
-        };
-        let needed = |name| {
-            setting(name).ok_or_else(|| {
-                io::Error::other(format!(
-                    "a bucket needs {name} in the Secret {SECRET} of kube-system"
-                ))
-            })
-        };
-        let region = setting("AWS_REGION").unwrap_or_else(|| "us-east-1".into());
-        let endpoint = setting("AWS_ENDPOINT_URL")
-            .unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let roots = roots(setting("ca.crt").as_deref())
+    pub(crate) fn at(
+        place: &str,
+        settings: impl Fn() -> Settings + Send + Sync + 'static,
+        progress: Progress,
+    ) -> io::Result<Arc<Self>> {
+        let current = settings();
+        let url = current.url(place).map_err(io::Error::other)?;
+        current.signer().map_err(io::Error::other)?;
+        let roots = roots(current.get("ca.crt"))
             .ok_or_else(|| io::Error::other("the bucket's ca.crt is not PEM"))?;
-        Ok(Self {
-            address: format!(
-                "{}/{}",
-                endpoint.trim_end_matches('/'),
-                encode(path).replace("%2F", "/")
-            ),
-            signer: Signer {
-                key_id: needed("AWS_ACCESS_KEY_ID")?,
-                secret: needed("AWS_SECRET_ACCESS_KEY")?,
-                region,
-            },
+        Ok(Arc::new(Self {
+            url,
+            settings: Box::new(settings),
             https: Https::new(roots).map_err(io::Error::other)?,
-        })
+            progress,
+            has_responded: AtomicBool::new(false),
+        }))
     }
 
-    pub(super) async fn get(self) -> io::Result<Body> {
-        Ok(self.send(Method::GET, "", Bytes::new()).await?.into_body())
-    }
-
-    pub(super) async fn put(&self, archive: Archive) -> io::Result<()> {
-        let begun = xml(self.send(Method::POST, "?uploads=", Bytes::new()).await?).await?;
-        let id =
-            element(&begun, "UploadId").ok_or_else(|| self.failed("the answer has no UploadId"))?;
-        let upload = format!("uploadId={}", encode(id));
-        let done = self.upload(&upload, archive).await;
-        if done.is_err()
-            && let Err(error) = self
-                .send(Method::DELETE, &format!("?{upload}"), Bytes::new())
-                .await
-        {
-            tracing::warn!(%error, "the parts of a failed upload stay in the bucket");
-        }
-        done
-    }
-
-    async fn upload(&self, upload: &str, archive: Archive) -> io::Result<()> {
-        let (mut archive, mut parts) = (StreamReader::new(archive), String::new());
-        for number in 1..=PARTS_MAX {
-            let size = PART * (1 + number / 1000);
-            let mut part = Vec::with_capacity(size);
-            if (&mut archive)
-                .take(size as u64)
-                .read_to_end(&mut part)
-                .await?
-                == 0
-            {
-                return self.complete(upload, &parts).await;
+    /// Sends a request until it succeeds or fails for good, and reads the whole response.
+    async fn exchange(&self, call: &Call) -> Result<Response<String>, Failure> {
+        let mut retries = Retries::default();
+        loop {
+            match self.exchange_once(call).await {
+                Ok(response) => return Ok(response),
+                Err(failure) => self.back_off(&mut retries, failure).await?,
             }
-            let tag = self
-                .put_part(&format!("?partNumber={number}&{upload}"), part.into())
-                .await?;
-            parts += &format!("<Part><PartNumber>{number}</PartNumber><ETag>{tag}</ETag></Part>");
         }
-        Err(self.failed("the volume is too large for one object"))
     }
 
-    async fn put_part(&self, query: &str, part: Bytes) -> io::Result<String> {
-        let mut attempt = 1;
-        let answer = loop {
-            match self.send(Method::PUT, query, part.clone()).await {
-                Err(_) if attempt < ATTEMPTS => attempt += 1,
-                answer => break answer?,
-            }
+    async fn exchange_once(&self, call: &Call) -> Result<Response<String>, Failure> {
+        let (head, body) = self.send(call).await?.into_parts();
+        let text = read_xml(body).await?;
+        // S3 sends the status 200 before it has done the work, so the body can still be an error.
+        if text.contains("<Error>") || !text.contains(call.expects) {
+            return Err(Failure::of_response(&head, &text, &(self.settings)()));
+        }
+        Ok(Response::from_parts(head, text))
+    }
+
+    /// Sends a request once. Returns a response with a successful status.
+    async fn send(&self, call: &Call) -> Result<Response<Body>, Failure> {
+        let settings = (self.settings)();
+        let signer = settings.signer().map_err(Failure::permanent)?;
+        let request = signer.request(&self.url, call, jiff::Timestamp::now().into());
+        let request = request.map_err(Failure::permanent)?;
+        let request = request.map(|bytes| self.body(bytes, call.position));
+        let sending = Box::pin(self.https.open(request));
+        let response = self.progress.unless_idle(call.idle_max, sending).await;
+        let response = response.map_err(Failure::transient)?;
+        let response = response.map_err(|error| Failure::of_connection(&*error))?;
+        self.has_responded.store(true, Ordering::Relaxed);
+        if response.status().is_success() {
+            self.progress.set_retrying(None);
+            return Ok(response.map(Body::new));
+        }
+        let (head, body) = response.into_parts();
+        let text = read_xml(Body::new(body)).await.unwrap_or_default();
+        Err(Failure::of_response(&head, &text, &settings))
+    }
+
+    /// A request body. One with a `position` in the object counts as progress while it is sent.
+    fn body(&self, bytes: Bytes, position: Option<u64>) -> Body {
+        let Some(position) = position else {
+            return bytes.into();
         };
-        let tag = answer
-            .headers()
-            .get("etag")
-            .and_then(|tag| tag.to_str().ok());
-        tag.filter(|tag| tag.len() <= ETAG_MAX)
-            .map(str::to_owned)
-            .ok_or_else(|| self.failed("the answer has no ETag"))
+        let progress = self.progress.clone();
+        progress.rewind(position);
+        let chunks = (0..bytes.len()).step_by(CHUNK).map(move |start| {
+            let chunk = bytes.slice(start..bytes.len().min(start + CHUNK));
+            progress.add(chunk.len());
+            Ok::<_, Infallible>(chunk)
+        });
+        Body::from_stream(stream::iter(chunks))
     }
 
-    async fn complete(&self, upload: &str, parts: &str) -> io::Result<()> {
-        let list = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let said = xml(self
-            .send(Method::POST, &format!("?{upload}"), list.into())
-            .await?)
-        .await?;
-        // This request can fail with the status 200.
-        if said.contains("<CompleteMultipartUploadResult") {
-            return Ok(());
-        }
-        Err(self.failed(element(&said, "Code").unwrap_or("the upload was not completed")))
+    /// Waits before the next attempt, or returns the failure if there is to be none.
+    async fn back_off(&self, retries: &mut Retries, failure: Failure) -> Result<(), Failure> {
+        let has_responded = self.has_responded.load(Ordering::Relaxed);
+        let Some(wait) = retries.next(&failure, has_responded, Instant::now(), rand::random())
+        else {
+            return Err(failure);
+        };
+        tracing::info!(url = self.url, %failure, ?wait, "retrying a request to S3");
+        self.progress.set_retrying(Some(failure.to_string()));
+        sleep(wait).await;
+        Ok(())
     }
 
-    async fn send(&self, method: Method, query: &str, body: Bytes) -> io::Result<Response<Body>> {
-        let (address, now) = (
-            format!("{}{query}", self.address),
-            jiff::Timestamp::now().into(),
-        );
-        let request = self
-            .signer
-            .request(method, &address, body, now)
-            .map_err(|error| self.failed(error))?;
-        let answer = timeout(REQUEST_MAX, self.https.open(request)).await?;
-        let answer = answer.map_err(|error| self.failed(error))?.map(Body::new);
-        let status = answer.status();
-        if status.is_success() {
-            return Ok(answer);
-        }
-        let said = xml(answer).await?;
-        Err(self.failed(format!("{status} {}", element(&said, "Code").unwrap_or(""))))
-    }
-
-    fn failed(&self, why: impl std::fmt::Display) -> io::Error {
-        io::Error::other(format!("{}: {why}", self.address))
+    fn error(&self, cause: impl std::fmt::Display) -> io::Error {
+        io::Error::other(format!("{}: {cause}", self.url))
     }
 }
 
-async fn xml(answer: Response<Body>) -> io::Result<String> {
-    let body = timeout(REQUEST_MAX, to_bytes(answer.into_body(), XML_MAX)).await?;
-    Ok(String::from_utf8_lossy(&body.map_err(io::Error::other)?).into())
+/// A request without headers of its own and without a body.
+fn call(method: Method, query: impl Into<String>) -> Call {
+    Call {
+        method,
+        query: query.into(),
+        headers: Vec::new(),
+        body: Bytes::new().into(),
+        position: None,
+        idle_max: IDLE_MAX,
+        expects: "",
+    }
 }
 
-/// The text of the first element with a name.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    xml.split_once(&format!("<{name}>"))?.1.split('<').next()
+async fn next_chunk(body: &mut BodyDataStream) -> Result<Option<Bytes>, Failure> {
+    let chunk = timeout(IDLE_MAX, body.next()).await;
+    let chunk = chunk.map_err(|_| Failure::transient(stalled(IDLE_MAX)))?;
+    chunk
+        .transpose()
+        .map_err(|error| Failure::of_connection(&*error.into_inner()))
+}
+
+async fn read_xml(body: Body) -> Result<String, Failure> {
+    let (mut body, mut text) = (body.into_data_stream(), Vec::new());
+    while let Some(chunk) = next_chunk(&mut body).await? {
+        text.extend_from_slice(&chunk);
+        if text.len() > XML_MAX {
+            return Err(Failure::permanent("the response is too long for S3"));
+        }
+    }
+    Ok(String::from_utf8_lossy(&text).into())
+}
+
+fn header<'a>(headers: &'a http::HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
 }

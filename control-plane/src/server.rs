@@ -158,6 +158,7 @@ impl Server {
                 tracing::warn!("a part of the server did not stop in time");
             }
         }
+        drop(tokio::time::timeout(STOP_MAX, crate::s3::uploads_ended()).await);
         self.store.shutdown().await;
         self.peers.stop().await;
         let flushing = tokio::task::spawn_blocking(move || self.audit.flush());

@@ -3,25 +3,27 @@
 //! `POST /skiff/v1/volumes/step?namespace=N&claim=C` takes a [`Step`] on the leader, and answers `{"copy": NAME}`.
 //! `POST /skiff/v1/volumes/data?from=PLACE&to=PLACE` copies data through any server, and answers `{"taken": TIME}`.
 //! A place is `pv/NAME` or `s3://BUCKET/KEY`. Without `from` the request's body is the archive. Without `to` the
-//! answer is.
+//! answer is. If the archive notes a defect, the answer also has `"warning": TEXT`.
+//!
+//! With `to` and `progress=true` the answer begins at once. It has a line `{"bytes": N}` each second, with `total` and
+//! `retrying` where they apply. Its last line is the result, or `{"error": STATUS}`.
 
 pub(crate) mod chores;
-mod s3;
-mod sigv4;
 mod transfer;
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{RawQuery, State as Shared};
 use axum::response::Response;
 use axum::routing::post;
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use http::{HeaderValue, StatusCode};
-use serde_json::json;
+use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Reason, volume::Step};
 use skiff_engine::{Outcome, Stamper, State, Write, volume::copies};
 use skiff_store::Store;
@@ -30,12 +32,15 @@ use tokio::sync::Semaphore;
 use crate::http::query::Query;
 use crate::http::reply::{Refused, refuse, status, value, with_body};
 use crate::nodes::Nodes;
+use crate::progress::Progress;
 use transfer::Transfer;
 
 /// The path that archives take.
 pub(crate) const DATA: &str = "/skiff/v1/volumes/data";
 /// Archives of clients that pass through at once. One on its way to a bucket holds a part in memory.
 const TRANSFERS_MAX: usize = 4;
+/// Between two lines of progress.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
 /// Attempts at a write whose objects keep changing.
 const ATTEMPTS: usize = 5;
 
@@ -60,7 +65,7 @@ pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
     let answer = async |Shared((transfer, places)): Shared<(Transfer, Arc<Semaphore>)>,
                         RawQuery(query): RawQuery,
                         body: Body| {
-        copy(&transfer, places, query.as_deref(), body)
+        copy(transfer, places, query.as_deref(), body)
             .await
             .unwrap_or_else(|refused| status(&refused))
     };
@@ -81,7 +86,7 @@ async fn step(store: &Store, query: Option<&str>, body: &[u8]) -> Result<Respons
 }
 
 async fn copy(
-    transfer: &Transfer,
+    transfer: Transfer,
     places: Arc<Semaphore>,
     query: Option<&str>,
     body: Body,
@@ -90,11 +95,12 @@ async fn copy(
     let place = places
         .try_acquire_owned()
         .map_err(|_| refuse(Reason::TooManyRequests, "too many volumes are being copied"))?;
-    let archive = match query.get("from") {
-        Some(from) => transfer.read(from).await.map_err(bad)?,
-        None => transfer::archive(body),
-    };
-    let Some(to) = query.get("to") else {
+    let (from, progress) = (query.get("from").map(str::to_owned), Progress::new());
+    let Some(to) = query.get("to").map(str::to_owned) else {
+        let archive = match from {
+            Some(from) => transfer.read(&from, &progress).await.map_err(bad)?,
+            None => transfer::archive(body),
+        };
         let archive = archive.inspect(move |_| {
             let _held = &place;
         });
@@ -104,11 +110,43 @@ async fn copy(
             Body::from_stream(archive),
         ));
     };
-    let taken = transfer.write(to, archive).await.map_err(bad)?;
-    Ok(value(
-        StatusCode::OK,
-        &json!({"taken": taken.map(skiff_api::Millis::rfc3339)}),
-    ))
+    let watched = progress.clone();
+    let copying = async move {
+        let _held = place;
+        let source = match from {
+            Some(from) => transfer.open(&from, &progress).await.map_err(bad)?,
+            None => transfer::Source {
+                size: body.size_hint().exact(),
+                archive: transfer::archive(body),
+            },
+        };
+        let written = transfer.write(&to, source, &progress).await.map_err(bad)?;
+        Ok(json!(written))
+    };
+    match query.flag("progress") {
+        true => Ok(with_progress(copying.boxed(), watched)),
+        false => Ok(value(StatusCode::OK, &copying.boxed().await?)),
+    }
+}
+
+/// A response that reports on a copy while it runs. Dropping the response cancels the copy.
+fn with_progress(
+    copying: futures_util::future::BoxFuture<'static, Result<Value, Refused>>,
+    progress: Progress,
+) -> Response {
+    let lines = stream::unfold(Some((copying, progress)), async |running| {
+        let (mut copying, progress) = running?;
+        Some(
+            match tokio::time::timeout(REPORT_EVERY, &mut copying).await {
+                Err(_) => (json!(progress.report()), Some((copying, progress))),
+                Ok(Ok(result)) => (result, None),
+                Ok(Err(status)) => (json!({"error": status}), None),
+            },
+        )
+    });
+    let lines = lines.map(|line| io::Result::Ok(format!("{line}\n")));
+    let media = HeaderValue::from_static("application/x-ndjson");
+    with_body(StatusCode::OK, media, Body::from_stream(lines))
 }
 
 /// A refusal that no client repeats by itself.

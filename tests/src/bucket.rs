@@ -1,110 +1,119 @@
-//! An S3 server with one object, uploaded in parts. It checks the signature of each request.
+//! A real S3 server, MinIO, on a loopback port. Hosts reach it through a [`Proxy`], which can also inject faults.
 
-use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+mod proxy;
 
-use ring::{digest, hmac};
+use std::process::Command;
 
-/// The secret key that the server knows.
-pub const SECRET: &str = "open sesame";
+use serde_json::{Value, json};
 
-/// Serves at an address of this machine until the test ends. Returns the endpoint.
-#[must_use]
-pub fn serve(address: &str) -> String {
-    let listener = TcpListener::bind((address, 0)).expect("a port");
-    let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
-    std::thread::spawn(move || {
-        let mut bucket = Bucket::default();
-        for stream in listener.incoming().flatten() {
-            // The client reports a broken connection.
-            drop(bucket.answer(&stream));
-        }
-    });
-    endpoint
+use crate::clients::installed;
+use crate::cluster::{PODS_MAX, free_address};
+use crate::process::Process;
+use crate::skiff::run;
+use crate::wait;
+pub use proxy::{Fault, Proxy, Request};
+
+const KEY_ID: &str = "skiff-tests";
+const SECRET_KEY: &str = "open-sesame";
+
+/// A running server. Its data goes with it.
+pub struct Minio {
+    _process: Process,
+    folder: tempfile::TempDir,
+    /// `127.0.0.1:PORT`.
+    pub address: String,
 }
 
-#[derive(Default)]
-struct Bucket {
-    parts: Vec<Vec<u8>>,
-    object: Vec<u8>,
-}
-
-impl Bucket {
-    fn answer(&mut self, mut stream: &TcpStream) -> io::Result<()> {
-        let mut reader = BufReader::new(stream);
-        let head: Vec<String> = (&mut reader)
-            .lines()
-            .map_while(Result::ok)
-            .take_while(|line| !line.is_empty())
-            .collect();
-        let headers: BTreeMap<_, _> = head
-            .iter()
-            .filter_map(|line| line.split_once(": "))
-            .collect();
-        let mut body = vec![
-            0;
-            headers
-                .get("content-length")
-                .map_or(0, |length| length.parse().expect("a length"))
-        ];
-        reader.read_exact(&mut body)?;
-        let words: Vec<&str> = head[0].split(' ').collect();
-        let (path, query) = words[1].split_once('?').unwrap_or((words[1], ""));
-        let (status, said): (_, &[u8]) = match (words[0], query) {
-            _ if !is_signed(&format!("{}\n{path}\n{query}", words[0]), &headers, &body) => {
-                (403, b"<Code>SignatureDoesNotMatch</Code>")
-            }
-            ("GET", "") => (200, &self.object),
-            ("POST", "uploads=") => (200, b"<UploadId>a+b</UploadId>"),
-            ("PUT", _)
-                if query == format!("partNumber={}&uploadId=a%2Bb", self.parts.len() + 1) =>
-            {
-                self.parts.push(body);
-                (200, b"")
-            }
-            ("POST", "uploadId=a%2Bb") => {
-                let listed = String::from_utf8_lossy(&body)
-                    .matches("<ETag>\"e\"")
-                    .count();
-                self.object = std::mem::take(&mut self.parts)[..listed].concat();
-                (200, b"<CompleteMultipartUploadResult/>")
-            }
-            _ => (400, b""),
+impl Minio {
+    /// Starts one with the bucket `plain`, and the bucket `locked` with Object Lock and a default retention.
+    ///
+    /// # Panics
+    /// If it does not start.
+    #[must_use]
+    pub fn start() -> Self {
+        let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address());
+        let mut command = Command::new(installed("minio/bin/minio"));
+        command.args(["server", "--quiet", "--address", &address]);
+        command.arg(folder.path().join("data"));
+        command.env("HOME", folder.path()).envs([
+            ("MINIO_ROOT_USER", KEY_ID),
+            ("MINIO_ROOT_PASSWORD", SECRET_KEY),
+            ("MINIO_UPDATE", "off"),
+            ("MINIO_BROWSER", "off"),
+            // It allocates little memory in advance.
+            ("MINIO_CI_CD", "on"),
+        ]);
+        let minio = Self {
+            _process: Process::start("minio", &mut command, folder.path()),
+            folder,
+            address,
         };
-        write!(
-            stream,
-            "HTTP/1.1 {status} \r\netag: \"e\"\r\ncontent-length: {}\r\n\r\n",
-            said.len()
-        )?;
-        stream.write_all(said)
+        wait::until("MinIO is up", PODS_MAX, || minio.curl("s3", "/", &[]));
+        minio.ask("/plain", &["-XPUT"]);
+        minio.ask(
+            "/locked",
+            &["-XPUT", "-Hx-amz-bucket-object-lock-enabled: true"],
+        );
+        let retention = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
+            <DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+        minio.ask("/locked?object-lock=", &["-XPUT", "-d", retention]);
+        minio
+    }
+
+    /// The entries of Skiff's Secret with the permanent keys.
+    #[must_use]
+    pub fn keys(&self) -> Value {
+        json!({"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY})
+    }
+
+    /// The same with new temporary keys, from STS.
+    ///
+    /// # Panics
+    /// If the server issues none.
+    #[must_use]
+    pub fn temporary_keys(&self) -> Value {
+        let said = self.curl("sts", "/", &["-d", "Action=AssumeRole&Version=2011-06-15"]);
+        let said = said.expect("temporary keys");
+        let element = |name: &str| {
+            let (_, rest) = said.split_once(&format!("<{name}>")).expect(name);
+            rest.split('<').next()
+        };
+        json!({"AWS_ACCESS_KEY_ID": element("AccessKeyId"), "AWS_SECRET_ACCESS_KEY": element("SecretAccessKey"),
+            "AWS_SESSION_TOKEN": element("SessionToken")})
+    }
+
+    /// A request as the administrator, with further arguments of `curl`. Returns the body.
+    ///
+    /// # Panics
+    /// If it fails.
+    pub fn ask(&self, target: &str, args: &[&str]) -> String {
+        let args = [&["-Hx-amz-content-sha256: UNSIGNED-PAYLOAD"], args].concat();
+        self.curl("s3", target, &args)
+            .unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    fn curl(&self, service: &str, target: &str, args: &[&str]) -> Result<String, String> {
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--silent",
+            "--show-error",
+            "--fail-with-body",
+            "--noproxy",
+            "*",
+        ]);
+        curl.args(["--aws-sigv4", &format!("aws:amz:us-east-1:{service}")]);
+        curl.args(["--user", &format!("{KEY_ID}:{SECRET_KEY}")])
+            .args(args);
+        curl.arg(format!("http://{}{target}", self.address));
+        let said = run(curl.current_dir(&self.folder));
+        let body = said.out.clone();
+        said.result().map_err(|why| why + &body)
     }
 }
 
-fn is_signed(request: &str, headers: &BTreeMap<&str, &str>, body: &[u8]) -> bool {
-    let hash = |bytes: &[u8]| hex::encode(digest::digest(&digest::SHA256, bytes));
-    let fields: BTreeMap<_, _> = headers["authorization"]
-        .split([' ', ','])
-        .filter_map(|field| field.split_once('='))
-        .collect();
-    let (names, scope) = (
-        fields["SignedHeaders"],
-        fields["Credential"].split_once('/').expect("a scope").1,
-    );
-    let signed: String = names
-        .split(';')
-        .map(|name| format!("{name}:{}\n", headers[name]))
-        .collect();
-    let canonical = hash(format!("{request}\n{signed}\n{names}\n{}", hash(body)).as_bytes());
-    let text = format!(
-        "AWS4-HMAC-SHA256\n{}\n{scope}\n{canonical}",
-        headers["x-amz-date"]
-    );
-    let mut key = format!("AWS4{SECRET}").into_bytes();
-    for part in scope.split('/').chain([&*text]) {
-        key = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
-            .as_ref()
-            .to_vec();
-    }
-    hex::encode(&key) == fields["Signature"]
+/// Skiff's Secret for an endpoint and keys.
+#[must_use]
+pub fn secret(endpoint: &str, mut keys: Value) -> Value {
+    keys["AWS_ENDPOINT_URL"] = endpoint.into();
+    json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "skiff-s3"}, "stringData": keys})
 }

@@ -12,6 +12,7 @@ use skiff_control_plane::backup::{Backup, BackupError, Keys, PATH, Reader};
 use crate::args::BackupArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
+use crate::progress::Meter;
 use crate::{print, process};
 
 /// How long the stream may stand still.
@@ -45,8 +46,9 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
 
 /// Passes a backup on as it comes; what was wrong with it is known only at the end.
 async fn pass_on(mut stream: ByteStream) -> Result<Backup, CliError> {
-    let mut reader = Reader::default();
+    let (mut reader, mut meter) = (Reader::default(), Meter::new(None));
     while let Some(piece) = next(&mut stream).await? {
+        meter.add(piece.len());
         reader.push(&piece).map_err(unusable)?;
         print::bytes(&piece)?;
     }
@@ -66,7 +68,9 @@ async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
         .prefix(".skiff-backup-")
         .tempfile_in(above)
         .map_err(failed)?;
+    let mut meter = Meter::new(None);
     while let Some(piece) = next(&mut stream).await? {
+        meter.add(piece.len());
         file.write_all(&piece).map_err(failed)?;
     }
     file.as_file().sync_all().map_err(failed)?;

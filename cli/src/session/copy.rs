@@ -10,6 +10,7 @@ use super::{Container, carry, failed, pick, unpack::unpack};
 use crate::args::CopyArgs;
 use crate::connect::Cluster;
 use crate::error::CliError;
+use crate::progress::Metered;
 
 /// Runs the verb.
 pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliError> {
@@ -81,7 +82,7 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
             false => archive.append_path_with_name(from, name),
         }
     });
-    carry(server, Some(Box::new(reader)), None).await?;
+    carry(server, Some(Box::new(Metered::new(reader))), None).await?;
     packing
         .await
         .unwrap_or_else(|panic| Err(panic.into()))
@@ -99,7 +100,7 @@ async fn download(container: &Container<'_>, from: &str, mut to: PathBuf) -> Res
         .open(&["tar", "-cf", "-", "-C", folder, &name], false, false)
         .await?;
     let (reader, writer) = io::pipe().map_err(broken)?;
-    let unpacking = spawn_blocking(move || unpack(reader, Path::new(&name), &to));
+    let unpacking = spawn_blocking(move || unpack(Metered::new(reader), Path::new(&name), &to));
     let carried = carry(server, None, Some(writer.into())).await;
     let unpacked = unpacking.await.unwrap_or_else(|panic| Err(panic.into()));
     match carried {

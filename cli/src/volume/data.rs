@@ -2,51 +2,103 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use http::Method;
-use skiff_api::json::text;
+use serde_json::Value;
+use skiff_api::json::{at, text};
+use skiff_api::volume::trailer::Trailer;
 use skiff_client::{Client, ClientError, Request};
+use tokio::time::timeout;
 
 use crate::error::CliError;
+use crate::progress::{self, Meter};
 
-/// How long a server lets a copy take.
-const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How long a download may stand still.
+/// How long a server may take to begin its answer. An older one answers when the copy is done, or gives up by then.
+const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
+/// How long an answer may stand still once it has begun.
 const STALL: Duration = Duration::from_secs(90);
-/// How a whole tar archive ends.
-const END: [u8; 1024] = [0; 1024];
+
+/// What an archive says of itself.
+pub(super) struct Copied {
+    /// The time of the backup, or the empty text.
+    pub(super) taken: String,
+    /// Its defect, such as a file that shrank.
+    pub(super) warning: Option<String>,
+}
 
 fn request() -> Request {
     Request {
-        timeout: COPY_MAX,
+        timeout: ANSWER_MAX,
         ..Request::new(Method::POST, "/skiff/v1/volumes/data")
     }
 }
 
-/// Copies from a file or a place to a place. Returns the time that the archive tells, or the empty text.
-pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<String, CliError> {
+/// Copies from a file or a place to a place.
+pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied, CliError> {
     let request = request().query("to", to);
     let answer = if from.starts_with("pv/") || from.starts_with("s3://") {
-        client.bytes(request.query("from", from)).await?
+        follow(client, request.query("from", from)).await?
     } else {
         let file = File::open(from).map_err(|source| CliError::File {
             doing: "read",
             path: from.into(),
             source,
         })?;
-        client
-            .upload(&request, crate::image::pieces(file.into()))
-            .await?
+        let size = file.metadata().ok().map(|file| file.len());
+        let pieces = crate::image::pieces(file.into());
+        let answer = progress::upload(client, request, pieces, size).await?;
+        serde_json::from_slice(&answer).map_err(ClientError::Decode)?
     };
-    let answer = serde_json::from_slice(&answer).map_err(ClientError::Decode)?;
-    Ok(text(&answer, "/taken").into())
+    Ok(Copied {
+        taken: text(&answer, "/taken").into(),
+        warning: at(&answer, "/warning").as_str().map(str::to_owned),
+    })
 }
 
-/// Saves an archive. The file gets its name when all of it is on the disk.
-pub(super) async fn download(client: &Client, from: &str, path: &Path) -> Result<(), CliError> {
+/// Shows the progress of a copy that a server makes, and returns its result. An older server sends only the result.
+async fn follow(client: &Client, request: Request) -> Result<Value, CliError> {
+    let mut lines = client
+        .stream(request.query("progress", "true"))
+        .await?
+        .lines();
+    let mut meter = Meter::new(None);
+    while let Some(line) = unless_stalled(lines.next()).await? {
+        let line: Value = serde_json::from_slice(&line).map_err(ClientError::Decode)?;
+        if line.get("taken").is_some() {
+            return Ok(line);
+        }
+        if let Some(status) = line.get("error") {
+            let status = serde_json::from_value(status.clone()).map_err(ClientError::Decode)?;
+            return Err(ClientError::Status(status).into());
+        }
+        meter.total = at(&line, "/total").as_u64();
+        meter.set(
+            at(&line, "/bytes").as_u64().unwrap_or(0),
+            text(&line, "/retrying"),
+        );
+    }
+    Err(CliError::Failed(
+        "the server stopped before the copy was complete; run the command again".into(),
+    ))
+}
+
+async fn unless_stalled<T>(
+    next: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
+    timeout(STALL, next)
+        .await
+        .map_err(|_| ClientError::BodyStalled(STALL))?
+}
+
+/// Saves an archive of about `size` bytes, and returns its warning. The file gets its name when all of it is on the disk.
+pub(super) async fn download(
+    client: &Client,
+    from: &str,
+    path: &Path,
+    size: Option<u64>,
+) -> Result<Option<String>, CliError> {
     let failed = |source| CliError::File {
         doing: "write",
         path: path.into(),
@@ -64,27 +116,19 @@ pub(super) async fn download(client: &Client, from: &str, path: &Path) -> Result
         .tempfile_in(above)
         .map_err(failed)?;
     let mut stream = client.stream(request().query("from", from)).await?;
-    while let Some(piece) = tokio::time::timeout(STALL, stream.next())
-        .await
-        .map_err(|_| ClientError::BodyStalled(STALL))??
-    {
+    let (mut meter, mut trailer) = (Meter::new(size), Trailer::default());
+    while let Some(piece) = unless_stalled(stream.next()).await? {
         file.write_all(&piece).map_err(failed)?;
+        trailer.push(&piece);
+        meter.add(piece.len());
     }
-    finish(file.as_file()).map_err(failed)?;
+    if !trailer.is_whole() {
+        return Err(failed(io::Error::other("the archive is cut off")));
+    }
+    file.as_file().sync_all().map_err(failed)?;
     file.persist(path).map_err(|error| failed(error.error))?;
     File::open(above)
         .and_then(|above| above.sync_all())
-        .map_err(failed)
-}
-
-fn finish(file: &File) -> io::Result<()> {
-    let mut end = END;
-    file.read_exact_at(
-        &mut end,
-        file.metadata()?.len().saturating_sub(END.len() as u64),
-    )?;
-    if end != END {
-        return Err(io::Error::other("the archive is cut off"));
-    }
-    file.sync_all()
+        .map_err(failed)?;
+    Ok(trailer.warning())
 }

@@ -16,6 +16,7 @@ use super::group::Group;
 use super::link::{Link, text_of};
 use super::message::{self, MessageError};
 use super::{DialError, SNAPSHOT_PATH, chain};
+use crate::progress::Progress;
 
 /// Snapshots sent at the same time, in all: each takes a share of the leader's CPU and network.
 pub(super) const AT_ONCE: usize = 2;
@@ -27,8 +28,8 @@ const AGAIN: Duration = Duration::from_millis(500);
 const FAILED_MIN: Duration = Duration::from_secs(1);
 /// …up to this: the whole state is no small thing to send for nothing.
 const FAILED_MAX: Duration = Duration::from_secs(60);
-/// A snapshot that takes longer than this has come to a stop: gigabytes take minutes.
-const TIME_MAX: Duration = Duration::from_secs(3600);
+/// How long a snapshot may make no progress. After the last frame, the member builds its state in this time.
+const IDLE_MAX: Duration = Duration::from_secs(900);
 
 /// Why a snapshot did not arrive.
 #[derive(Debug, thiserror::Error)]
@@ -79,7 +80,9 @@ impl Link {
         while let Some(message) = self.stop.run_until_cancelled(self.queue.snapshot()).await {
             let sending = async {
                 let turn = at_once.acquire().await.ok()?;
-                let sent = tokio::time::timeout(TIME_MAX, self.deliver(message, group)).await;
+                let progress = Progress::new();
+                let delivery = Box::pin(self.deliver(message, group, &progress));
+                let sent = progress.unless_idle(IDLE_MAX, delivery).await;
                 drop(turn);
                 let end = sent.unwrap_or(End::Failed);
                 if matches!(end, End::Failed) {
@@ -99,7 +102,7 @@ impl Link {
         }
     }
 
-    async fn deliver(&self, message: Message, group: &dyn Group) -> End {
+    async fn deliver(&self, message: Message, group: &dyn Group, progress: &Progress) -> End {
         let index = message.get_snapshot().get_metadata().index;
         let member = self.member;
         let Some(snapshot) = group.snapshot_at(index) else {
@@ -111,7 +114,7 @@ impl Link {
             return End::Superseded;
         };
         for attempt in 1..=TRIES {
-            let err = match self.attempt(&message, &snapshot).await {
+            let err = match self.attempt(&message, &snapshot, progress.clone()).await {
                 Ok(()) => {
                     tracing::info!(member, index, "a server took a snapshot");
                     return End::Arrived;
@@ -132,13 +135,19 @@ impl Link {
         End::Failed
     }
 
-    async fn attempt(&self, message: &Message, snapshot: &StateAt) -> Result<(), SendError> {
+    async fn attempt(
+        &self,
+        message: &Message,
+        snapshot: &StateAt,
+        progress: Progress,
+    ) -> Result<(), SendError> {
         let Some(frames) = self.frames_there(message).await? else {
             return Ok(());
         };
         let rest = frames_from(snapshot, frames).await?;
         let mut head = Vec::new();
         message::append(message, &mut head)?;
+        let rest = rest.inspect(move |frame| progress.add(frame.len()));
         let pieces = std::iter::once(Bytes::from(head)).chain(rest);
         let body = Body::from_stream(stream::unfold(pieces, |mut pieces| async move {
             // Making a frame is work; others may run in between.

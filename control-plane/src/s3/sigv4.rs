@@ -1,5 +1,7 @@
 //! AWS Signature Version 4 for requests to S3.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use http::{Method, Request, Uri};
 use ring::hmac;
@@ -7,33 +9,87 @@ use skiff_api::Millis;
 
 use crate::pki::sha256_hex;
 
-const SIGNED: &str = "host;x-amz-content-sha256;x-amz-date";
-
-/// Who signs, and for which region.
-pub(super) struct Signer {
-    pub(super) key_id: String,
-    pub(super) secret: String,
-    pub(super) region: String,
+/// A request about an object. It is signed anew for each attempt.
+pub(super) struct Call {
+    pub(super) method: Method,
+    /// In canonical form: encoded by [`encode`], sorted, each name with `=`.
+    pub(super) query: String,
+    /// With names in lower case. All are signed.
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Payload,
+    /// Where the body belongs in the object, if it is a part.
+    pub(super) position: Option<u64>,
+    /// How long the request may make no progress before its response begins.
+    pub(super) idle_max: Duration,
+    /// Text that a whole, successful response contains.
+    pub(super) expects: &'static str,
 }
 
-impl Signer {
-    /// A signed request. The address is canonical already: encoded by [`encode`], the query sorted, each name with `=`.
+/// A body with its hash.
+pub(super) struct Payload {
+    bytes: Bytes,
+    sha256: String,
+}
+
+impl From<Bytes> for Payload {
+    fn from(bytes: Bytes) -> Self {
+        let sha256 = sha256_hex(&bytes);
+        Self { bytes, sha256 }
+    }
+}
+
+/// Who signs, and for which region.
+pub(super) struct Signer<'a> {
+    pub(super) key_id: &'a str,
+    pub(super) secret: &'a str,
+    /// The session token of temporary keys.
+    pub(super) token: Option<&'a str>,
+    pub(super) region: &'a str,
+}
+
+impl Signer<'_> {
+    /// The signed request. The path of `url` is encoded already.
     pub(super) fn request(
         &self,
-        method: Method,
-        address: &str,
-        body: Bytes,
+        url: &str,
+        call: &Call,
         now: Millis,
     ) -> http::Result<Request<Bytes>> {
-        let uri: Uri = address.parse()?;
-        let (time, hash) = (now.rfc3339().replace(['-', ':'], ""), sha256_hex(&body));
-        let (host, path, query) = (
-            uri.authority().map_or("", |host| host.as_str()),
-            uri.path(),
-            uri.query().unwrap_or(""),
+        let (method, query, hash) = (&call.method, &call.query, &*call.body.sha256);
+        let uri: Uri = format!("{url}?{query}").trim_end_matches('?').parse()?;
+        let time = now.rfc3339().replace(['-', ':'], "");
+        let mut headers = vec![
+            ("host", uri.authority().map_or("", |host| host.as_str())),
+            ("x-amz-content-sha256", hash),
+            ("x-amz-date", &*time),
+        ];
+        headers.extend(self.token.map(|token| ("x-amz-security-token", token)));
+        headers.extend(call.headers.iter().map(|(name, value)| (*name, &**value)));
+        headers.sort_unstable();
+        let (names, lines): (Vec<_>, String) = headers
+            .iter()
+            .map(|(name, value)| (*name, format!("{name}:{value}\n")))
+            .unzip();
+        let (names, path) = (names.join(";"), uri.path());
+        let canonical = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{hash}");
+        let (scope, signature) = self.sign(&time, &canonical);
+        let authorization = format!(
+            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
+            self.key_id
         );
-        let headers = format!("host:{host}\nx-amz-content-sha256:{hash}\nx-amz-date:{time}\n");
-        let canonical = format!("{method}\n{path}\n{query}\n{headers}\n{SIGNED}\n{hash}");
+        let mut request = Request::builder().method(method).uri(&uri);
+        // The dialer adds `host`.
+        for (name, value) in headers.into_iter().filter(|(name, _)| *name != "host") {
+            request = request.header(name, value);
+        }
+        request
+            .header("content-length", call.body.bytes.len())
+            .header("authorization", authorization)
+            .body(call.body.bytes.clone())
+    }
+
+    /// The scope and the signature of a canonical request.
+    fn sign(&self, time: &str, canonical: &str) -> (String, String) {
         let scope = format!(
             "{}/{}/s3/aws4_request",
             time.get(..8).unwrap_or(""),
@@ -51,18 +107,7 @@ impl Signer {
         let key = scope
             .split('/')
             .fold(format!("AWS4{}", self.secret).into_bytes(), sign);
-        let (id, signature) = (&self.key_id, hex::encode(sign(key, &text)));
-        let proof = format!(
-            "AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders={SIGNED}, Signature={signature}"
-        );
-        Request::builder()
-            .method(method)
-            .uri(uri)
-            .header("content-length", body.len())
-            .header("x-amz-content-sha256", hash)
-            .header("x-amz-date", time)
-            .header("authorization", proof)
-            .body(body)
+        (scope, hex::encode(sign(key, &text)))
     }
 }
 
@@ -85,26 +130,38 @@ mod tests {
     #[test]
     fn signatures_are_those_of_the_examples_in_the_manual_of_s3() {
         let signer = Signer {
-            key_id: "AKIAIOSFODNN7EXAMPLE".into(),
-            secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY".into(),
-            region: "us-east-1".into(),
+            key_id: "AKIAIOSFODNN7EXAMPLE",
+            secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY",
+            token: None,
+            region: "us-east-1",
         };
         let cases = [
             (
+                "",
                 "lifecycle=",
+                None,
                 "fea454ca298b7da1c68078a5d1bdbfbbe0d65c699e0f91ac7a200a0136783543",
             ),
             (
+                "",
                 "max-keys=2&prefix=J",
+                None,
                 "34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7",
             ),
+            (
+                "test.txt",
+                "",
+                Some("bytes=0-9"),
+                "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
+            ),
         ];
-        for (query, signature) in cases {
-            let address = format!("https://examplebucket.s3.amazonaws.com/?{query}");
+        for (key, query, range, signature) in cases {
+            let url = format!("https://examplebucket.s3.amazonaws.com/{key}");
+            let mut call = crate::s3::call(Method::GET, query);
+            call.headers
+                .extend(range.map(|range| ("range", range.to_owned())));
             let now = Millis::parse("2013-05-24T00:00:00Z").unwrap();
-            let request = signer
-                .request(Method::GET, &address, Bytes::new(), now)
-                .unwrap();
+            let request = signer.request(&url, &call, now).unwrap();
             let proof = request.headers()["authorization"].to_str().unwrap();
             assert!(proof.ends_with(signature), "{query}: {proof}");
         }

@@ -5,20 +5,21 @@ use std::io;
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use skiff_api::volume::{Purpose, Step};
+use futures_util::future::{BoxFuture, FutureExt as _};
+use skiff_api::volume::{self, Purpose, Step};
 use skiff_api::{Key, Kind, Object, json};
-use skiff_engine::State;
 use skiff_engine::event::{self, Note, Severity};
-use skiff_engine::volume::chores::{self, Chore, Data};
+use skiff_engine::volume::chores::{self, Chore};
 use skiff_engine::volume::copies;
+use skiff_engine::{Draft, State};
 use skiff_store::Store;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::transfer::Transfer;
+use super::transfer::{Transfer, Written};
 use super::{stamper, take, update};
 use crate::nodes::Nodes;
+use crate::progress::Progress;
 
 /// Between two looks at the volumes.
 const PACE: Duration = Duration::from_secs(2);
@@ -28,8 +29,6 @@ const MEASURE_EVERY: Duration = Duration::from_secs(60);
 const RETRY: Duration = Duration::from_secs(10);
 /// After a failed backup.
 const BACKUP_RETRY: Duration = Duration::from_secs(300);
-/// How long measuring or removing may take: a volume may have millions of files.
-const WALK_MAX: Duration = Duration::from_secs(3600);
 /// Nodes that do chores of one kind at once.
 const NODES_MAX: usize = 8;
 
@@ -125,14 +124,14 @@ async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
 async fn carry_out(transfer: &Transfer, job: &Job) -> io::Result<()> {
     match &job.1 {
         Chore::Remove(data) => {
-            walk(transfer, data, "remove").await?;
+            transfer.walk(data, "remove").await?;
             update(&transfer.store, |state| {
                 current(state, job).map(chores::removed)
             })
             .await
         }
         Chore::Measure(data) => {
-            let bytes = json::int(&walk(transfer, data, "measure").await?, "/bytes").max(0);
+            let bytes = json::int(&transfer.walk(data, "measure").await?, "/bytes").max(0);
             update(&transfer.store, |state| {
                 chores::measured(current(state, job)?, bytes)
             })
@@ -142,40 +141,80 @@ async fn carry_out(transfer: &Transfer, job: &Job) -> io::Result<()> {
     }
 }
 
-async fn walk(transfer: &Transfer, data: &Data, verb: &str) -> io::Result<serde_json::Value> {
-    timeout(WALK_MAX, transfer.ask(data, verb, stream::empty().boxed())).await?
+async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io::Result<()> {
+    let (store, taken, progress) = (&transfer.store, stamper().at().rfc3339(), Progress::new());
+    let from = format!("pv/{}", volume.name);
+    let source = transfer.open(&from, &progress).await?;
+    let (place, written) = match to.strip_prefix("node/").map(str::to_owned) {
+        None => (to.to_owned(), transfer.write(to, source, &progress).await?),
+        node => {
+            let purpose = Purpose::Backup;
+            let copy = take(store, claim, &Step::Reserve { node, purpose }).await?;
+            let place = format!("pv/{}", copy.name);
+            let written = fill(
+                store,
+                &copy,
+                transfer.write(&place, source, &progress).boxed(),
+            )
+            .await?;
+            (place, written)
+        }
+    };
+    let defect = written
+        .warning
+        .map(|warning| format!("the backup at {place} is incomplete: {warning}"));
+    take(store, claim, &Step::Record { place, taken }).await?;
+    for message in defect
+        .into_iter()
+        .chain(incomplete_copies(&store.state(), claim))
+    {
+        warn(store, claim, "BackupIncomplete", &message).await;
+    }
+    Ok(())
 }
 
-async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io::Result<()> {
-    let (store, taken) = (&transfer.store, stamper().at().rfc3339());
-    let archive = transfer.read(&format!("pv/{}", volume.name)).await?;
-    let copy = match to.strip_prefix("node/").map(str::to_owned) {
-        None => None,
-        node => Some(
-            take(
-                store,
-                claim,
-                &Step::Reserve {
-                    node,
-                    purpose: Purpose::Backup,
-                },
-            )
-            .await?,
-        ),
+/// Keeps a copy from expiring while it is written. Then notes the archive's warning on it, or deletes it after a failure.
+async fn fill(
+    store: &Store,
+    copy: &Key,
+    mut writing: BoxFuture<'_, io::Result<Written>>,
+) -> io::Result<Written> {
+    let written = loop {
+        if let Ok(written) = timeout(volume::RENEW_COPY_EVERY, &mut writing).await {
+            break written;
+        }
+        let now = stamper().at().rfc3339();
+        if let Err(error) = annotate(store, copy, volume::COPYING_AT, &now).await {
+            tracing::warn!(%error, "cannot renew a copy that is being written");
+        }
     };
-    let place = copy
-        .as_ref()
-        .map_or_else(|| to.to_owned(), |copy| format!("pv/{}", copy.name));
-    if let Err(error) = transfer.write(&place, archive).await {
-        update(store, |state| {
-            copies::delete(state, state.get(copy.as_ref()?)?, &mut stamper())
-        })
-        .await?;
-        return Err(error);
+    match written.as_ref().map(|written| &written.warning) {
+        Ok(None) => {}
+        Ok(Some(warning)) => annotate(store, copy, volume::BACKUP_WARNING, warning).await?,
+        Err(_) => {
+            update(store, |state| {
+                copies::delete(state, state.get(copy)?, &mut stamper())
+            })
+            .await?;
+        }
     }
-    take(store, claim, &Step::Record { place, taken })
-        .await
-        .map(drop)
+    written
+}
+
+async fn annotate(store: &Store, key: &Key, name: &str, value: &str) -> io::Result<()> {
+    let write = |state: &State| {
+        let mut draft = Draft::of(state.get(key)?);
+        draft.annotate(name, Some(value));
+        draft.write()
+    };
+    update(store, write).await
+}
+
+fn incomplete_copies(state: &State, claim: &Key) -> Vec<String> {
+    let volumes = state.list(Kind::PersistentVolume, None);
+    volumes
+        .filter_map(|copy| volume::leftover_warning(&copy.to_value(), claim))
+        .collect()
 }
 
 async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {

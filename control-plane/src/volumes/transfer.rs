@@ -1,31 +1,57 @@
 //! Archives on their way between nodes and buckets. Pieces go on as they come; nothing is kept here.
 
 use std::io;
-use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::Response;
+use serde::Serialize;
 use serde_json::Value;
-use skiff_api::json::{annotation, text};
-use skiff_api::volume::TAKEN;
+use skiff_api::json::{self, annotation, text};
+use skiff_api::volume::{TAKEN, trailer::Trailer};
 use skiff_api::{Key, Kind, Millis, Status};
-use skiff_engine::volume::{chores::Data, copies::COPY_MAX};
+use skiff_engine::volume::chores::Data;
 use skiff_store::Store;
 use tokio::time::timeout;
 
-use super::s3::S3Object;
 use crate::nodes::{Caller, Nodes, refusal};
+use crate::progress::{Progress, stalled};
+use crate::s3::{S3Object, SECRET, Settings};
 
 /// A sender that sends nothing for so long is given up.
 const STALL: Duration = Duration::from_secs(60);
+/// How long an import may make no progress. It covers the retries of a download, and the node's final sync.
+const IMPORT_IDLE_MAX: Duration = Duration::from_secs(900);
+/// How long measuring or removing may take: a volume may have millions of files.
+const WALK_MAX: Duration = Duration::from_secs(3600);
 /// The longest answer of an agent: a number or a time.
 const ANSWER_BYTES_MAX: usize = 4096;
 
 /// A tar archive. One that is not whole ends with an error.
-pub(super) type Archive = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
+pub(super) type Archive = BoxStream<'static, io::Result<Bytes>>;
+
+/// An archive to be copied.
+pub(super) struct Source {
+    pub(super) archive: Archive,
+    /// About how many bytes it has.
+    pub(super) size: Option<u64>,
+}
+
+/// The result of a copy.
+#[derive(Serialize)]
+pub(super) struct Written {
+    /// The time of the backup, if a node has unpacked it.
+    taken: Option<String>,
+    /// The defect that the archive notes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) warning: Option<String>,
+}
 
 /// What reaching the data of volumes needs.
 #[derive(Clone)]
@@ -36,12 +62,9 @@ pub(super) struct Transfer {
 
 impl Transfer {
     /// Opens the archive at a place.
-    pub(super) async fn read(&self, place: &str) -> io::Result<Archive> {
+    pub(super) async fn read(&self, place: &str, progress: &Progress) -> io::Result<Archive> {
         let Some(name) = place.strip_prefix("pv/") else {
-            return S3Object::at(&self.store.state(), place)?
-                .get()
-                .await
-                .map(archive);
+            return Ok(self.object(place, progress)?.get().await?.0);
         };
         let (_, Data { node, path }) = self.volume(name).await?;
         accepted(&node, self.nodes.get(&node, Caller::Server, &path).await)
@@ -49,22 +72,80 @@ impl Transfer {
             .map(archive)
     }
 
-    /// Stores an archive at a place. A node tells the time of the backup that it has unpacked.
-    pub(super) async fn write(&self, place: &str, archive: Archive) -> io::Result<Option<Millis>> {
+    /// Opens the archive at a place, and finds out its size.
+    pub(super) async fn open(&self, place: &str, progress: &Progress) -> io::Result<Source> {
         let Some(name) = place.strip_prefix("pv/") else {
-            let object = S3Object::at(&self.store.state(), place)?;
-            return timeout(COPY_MAX, object.put(archive)).await?.map(|()| None);
+            let (archive, size) = self.object(place, progress)?.get().await?;
+            return Ok(Source { archive, size });
         };
+        // The measured size will not do: holes in files take their full size in an archive. An older agent cannot tell.
+        let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
+        let size = estimate.ok().and_then(|said| said.get("bytes")?.as_u64());
+        let archive = self.read(place, progress).await?;
+        Ok(Source { archive, size })
+    }
+
+    /// Stores an archive at a place.
+    pub(super) async fn write(
+        &self,
+        place: &str,
+        source: Source,
+        progress: &Progress,
+    ) -> io::Result<Written> {
+        progress.set_total(source.size);
+        let trailer = Arc::new(Mutex::new(Trailer::default()));
+        let seen = Arc::clone(&trailer);
+        let archive = source.archive.inspect_ok(move |piece| {
+            seen.lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(piece);
+        });
+        let taken = match place.strip_prefix("pv/") {
+            Some(name) => self.import(name, archive.boxed(), progress).await?,
+            None => {
+                let object = self.object(place, progress)?;
+                object.put(archive.boxed(), source.size).await?;
+                None
+            }
+        };
+        let warning = trailer
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .warning();
+        let taken = taken.map(Millis::rfc3339);
+        Ok(Written { taken, warning })
+    }
+
+    /// Has a node fill a new copy. Returns the time of the backup.
+    async fn import(
+        &self,
+        name: &str,
+        archive: Archive,
+        progress: &Progress,
+    ) -> io::Result<Option<Millis>> {
         let (volume, data) = self.volume(name).await?;
         if volume.pointer("/spec/claimRef").is_some() || !annotation(&volume, TAKEN).is_empty() {
-            return Err(io::Error::other(format!("{place} is not a new copy")));
+            return Err(io::Error::other(format!("pv/{name} is not a new copy")));
         }
-        let said = timeout(COPY_MAX, self.ask(&data, "import", archive)).await??;
+        let counter = progress.clone();
+        let archive = archive.inspect_ok(move |piece| counter.add(piece.len()));
+        let importing = self.ask(&data, "import", archive.boxed());
+        let said = progress.unless_idle(IMPORT_IDLE_MAX, importing).await??;
         Ok(Millis::parse(text(&said, "/taken")))
     }
 
+    fn object(&self, place: &str, progress: &Progress) -> io::Result<Arc<S3Object>> {
+        let store = self.store.clone();
+        S3Object::at(place, move || bucket_settings(&store), progress.clone())
+    }
+
+    /// Has a node go through all files of a volume.
+    pub(super) async fn walk(&self, data: &Data, verb: &str) -> io::Result<Value> {
+        timeout(WALK_MAX, self.ask(data, verb, stream::empty().boxed())).await?
+    }
+
     /// Has a node do something with data. The caller bounds the time.
-    pub(super) async fn ask(&self, data: &Data, verb: &str, body: Archive) -> io::Result<Value> {
+    async fn ask(&self, data: &Data, verb: &str, body: Archive) -> io::Result<Value> {
         let answer = self
             .nodes
             .post(&data.node, &format!("{}/{verb}", data.path), body)
@@ -85,6 +166,17 @@ impl Transfer {
     }
 }
 
+fn bucket_settings(store: &Store) -> Settings {
+    let key = Key::new(Kind::Secret, "kube-system", SECRET);
+    let secret = store.state().get(&key).map(skiff_api::Object::to_value);
+    let secret = secret.unwrap_or_default();
+    let entries = json::entries(&secret, "/data").filter_map(|(name, value)| {
+        let value = STANDARD.decode(value.as_str()?).ok()?;
+        Some((name.to_owned(), String::from_utf8_lossy(&value).into()))
+    });
+    Settings(entries.collect())
+}
+
 async fn accepted(node: &str, answer: Result<Response<Body>, Status>) -> io::Result<Body> {
     let answer = answer.map_err(|status| io::Error::other(status.message))?;
     if answer.status().is_success() {
@@ -99,7 +191,8 @@ async fn accepted(node: &str, answer: Result<Response<Body>, Status>) -> io::Res
 /// The archive in a body.
 pub(super) fn archive(body: Body) -> Archive {
     let pieces = stream::try_unfold(body.into_data_stream(), async |mut body| {
-        let piece = timeout(STALL, body.next()).await?.transpose();
+        let piece = timeout(STALL, body.next()).await;
+        let piece = piece.map_err(|_| stalled(STALL))?.transpose();
         let piece =
             piece.map_err(|error| io::Error::other(format!("the archive broke off: {error}")))?;
         Ok(piece.map(|piece| (piece, body)))

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
-use skiff_api::volume::{self, COPY_OF, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED};
+use skiff_api::volume::{
+    self, COPY_OF, COPYING_AT, LAST_BACKUP, LAST_BACKUP_AT, Purpose, Step, TAKEN, USED,
+};
 use skiff_api::{Key, Kind, Millis, Object};
 
 use super::{
@@ -16,7 +18,7 @@ use crate::plan::controller_key;
 use crate::plan::deletion::{self, Haste};
 use crate::{Draft, Stamper, State, Write};
 
-/// How long copying may take.
+/// An incomplete copy expires this long after it was last known to be written.
 pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Annotation of a claim: the copy that it moves to. The claim's plan removes it when a pod uses the claim.
 pub(crate) const MOVING: &str = "skiff.io/moving-to";
@@ -74,10 +76,16 @@ fn is_incomplete(copy: &Object, purpose: Purpose) -> bool {
     annotation(&value, PURPOSE) == format!("{purpose:?}") && annotation(&value, TAKEN).is_empty()
 }
 
+fn has_expired(copy: &Object, now: Millis) -> bool {
+    let is_old = |time| now.since(time) > COPY_MAX;
+    is_old(copy.meta().created)
+        && Millis::parse(annotation(&copy.to_value(), COPYING_AT)).is_none_or(is_old)
+}
+
 /// Whether a volume is a backup that will never be complete. The copy of a move or a restore is kept: in a
 /// cluster that was restored from an earlier state it may hold the claim's data.
 pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
-    now.since(copy.meta().created) > COPY_MAX && is_incomplete(copy, Purpose::Backup)
+    has_expired(copy, now) && is_incomplete(copy, Purpose::Backup)
 }
 
 /// Lets a volume whose last backup was deleted name the newest one that is left.
@@ -131,7 +139,7 @@ impl Subject<'_> {
     /// Whether a restore may be reading one of the claim's backups.
     fn is_restoring(&self, now: Millis) -> bool {
         self.state.list(Kind::PersistentVolume, None).any(|copy| {
-            now.since(copy.meta().created) <= COPY_MAX
+            !has_expired(copy, now)
                 && self.copy(&copy.key().name).is_ok()
                 && is_incomplete(copy, Purpose::Restore)
         })

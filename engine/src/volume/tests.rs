@@ -302,6 +302,20 @@ fn a_backup_stays_while_it_is_restored_and_an_incomplete_one_expires() {
 }
 
 #[test]
+fn a_backup_that_takes_days_does_not_expire_while_it_is_written() {
+    let (mut world, _) = in_use();
+    let name = reserve(&mut world, Purpose::Backup).unwrap();
+    let key = Key::cluster(Kind::PersistentVolume, &name);
+    world.now = world.now.after(copies::COPY_MAX * 2);
+    let mut copy = crate::Draft::of(world.state.get(&key).unwrap());
+    copy.annotate(volume::COPYING_AT, Some(&world.now.rfc3339()));
+    world.apply(copy.write().into_iter().collect());
+    assert!(removals(&mut world).is_empty());
+    world.now = world.now.after(copies::COPY_MAX * 2);
+    assert_eq!(removals(&mut world).len(), 1);
+}
+
+#[test]
 fn a_deleted_backup_is_not_offered() {
     let (mut world, _) = in_use();
     let copy = reserve(&mut world, Purpose::Backup).unwrap();

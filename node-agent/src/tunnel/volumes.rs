@@ -53,6 +53,9 @@ impl Tunnel {
             "measure" => {
                 json!({"bytes": crate::storage::folder(volumes.managed().existing(&name)?).await?})
             }
+            "estimate" => {
+                json!({"bytes": spawn_blocking(move || volumes.managed().estimate(&name)).await??})
+            }
             "import" => {
                 let archive =
                     Pieces::new(body.into_data_stream().map_err(io::Error::other).boxed());

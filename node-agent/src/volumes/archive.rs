@@ -2,7 +2,8 @@
 //! may be hostile. Nothing outside the volume is read or written. Devices, pipes and sockets are left out.
 //!
 //! The root's entry comes first and last. The last one has the SHA-256 of all bytes before it as the name of its link.
-//! Other programs ignore that field of a folder.
+//! Other programs ignore that field of a folder. A warning goes between those bytes and the last entry, as
+//! `api/src/volume/trailer.rs` describes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use std::path::{Component, Path, PathBuf};
 
 use ring::digest::{Context, SHA256};
 use skiff_api::Millis;
+use skiff_api::volume::trailer;
 use tar::{Archive, Builder, EntryType, Header};
 
 use super::tree::Entry;
@@ -32,6 +34,55 @@ const HEADERS_MAX: u64 = 1 << 20;
 /// Bytes of the disk that an archive must leave free.
 const RESERVE: u64 = 256 << 20;
 
+/// About how many bytes the archive of a folder has.
+pub(super) fn estimate(dir: &Path) -> io::Result<u64> {
+    // The root's two entries, and the zeros at the end.
+    let mut bytes = 4 * BLOCK;
+    Entry::root(dir)?.walk(&mut |Entry { meta, .. }| {
+        // A file with hard links counts for each of them.
+        let content = if meta.is_file() { meta.len() } else { 0 };
+        bytes = bytes.saturating_add(BLOCK + content.next_multiple_of(BLOCK));
+        Ok(())
+    })?;
+    Ok(bytes)
+}
+
+/// The files that ended before the size in their header.
+#[derive(Default)]
+struct Shrunk {
+    count: u64,
+    /// The first of their paths, as many as a warning has room for.
+    paths: String,
+}
+
+impl Shrunk {
+    fn add(&mut self, path: &Path) {
+        if self.paths.len() < trailer::WARNING_MAX {
+            let separator = if self.count == 0 { "" } else { ", " };
+            self.paths += &format!("{separator}{path:?}");
+        }
+        self.count += 1;
+    }
+
+    fn warning(&self) -> Option<String> {
+        let Self { count, paths } = self;
+        let mut warning = match count {
+            0 => return None,
+            1 => format!("1 file shrank while it was read, and is padded with zeros: {paths}"),
+            _ => format!(
+                "{count} files shrank while they were read, and are padded with zeros: {paths}"
+            ),
+        };
+        if warning.len() > trailer::WARNING_MAX {
+            while warning.len() > trailer::WARNING_MAX - '…'.len_utf8() {
+                warning.pop();
+            }
+            warning.push('…');
+        }
+        Some(warning)
+    }
+}
+
 /// Writes the archive of a folder.
 pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
     let header_of = |entry: &Entry| {
@@ -46,7 +97,7 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
     header.set_groupname(SUMMED)?;
     header.set_mtime(now.0.unsigned_abs() / 1000);
     archive.append_data(&mut header, ".", io::empty())?;
-    let (mut links, mut link_bytes) = (BTreeMap::new(), 0);
+    let (mut links, mut link_bytes, mut shrunk) = (BTreeMap::new(), 0, Shrunk::default());
     root.walk(&mut |entry| {
         let (mut header, Entry { path, file, meta }) = (header_of(entry), entry);
         // The number of a removed file is used again.
@@ -72,14 +123,32 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
                 links.insert(identity, path.clone());
             }
             // Exactly the size in the header, also if the file changes: else its content could pose as entries.
-            let content = File::open(entry.handle())?.chain(io::repeat(0));
-            archive.append_data(&mut header, path, content.take(meta.len()))
+            let mut content = File::open(entry.handle())?.take(meta.len());
+            let padded = content.by_ref().chain(io::repeat(0)).take(meta.len());
+            archive.append_data(&mut header, path, padded)?;
+            if content.limit() > 0 {
+                shrunk.add(path);
+            }
+            Ok(())
         } else {
             Ok(())
         }
     })?;
-    header.set_link_name_literal(hex::encode(archive.get_ref().sum.clone().finish()))?;
-    archive.append_data(&mut header, ".", io::empty())?;
+    finish(archive, header, shrunk.warning())
+}
+
+/// Ends an archive with its warning and its checksum.
+fn finish(
+    mut archive: Builder<Summing<impl Write>>,
+    mut root: Header,
+    warning: Option<String>,
+) -> io::Result<()> {
+    root.set_link_name_literal(hex::encode(archive.get_ref().sum.clone().finish()))?;
+    if let Some(warning) = warning {
+        archive.append_pax_extensions([("comment", warning.as_bytes())])?;
+        root.set_username(trailer::MARK)?;
+    }
+    archive.append_data(&mut root, ".", io::empty())?;
     archive.into_inner()?.flush()
 }
 

@@ -65,6 +65,11 @@ impl Managed {
             .try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
+    /// About how many bytes a volume's archive has.
+    pub(crate) fn estimate(&self, name: &str) -> io::Result<u64> {
+        archive::estimate(&self.existing(name)?)
+    }
+
     /// Writes a volume's archive.
     pub(crate) fn export(&self, name: &str, now: Millis, to: impl Write) -> io::Result<()> {
         archive::pack(&self.existing(name)?, now, to)?;

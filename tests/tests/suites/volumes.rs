@@ -5,9 +5,10 @@ use std::path::PathBuf;
 
 use serde_json::{Value, json};
 use skiff_tests::api::Call;
+use skiff_tests::bucket::{self, Fault, Minio, Proxy};
 use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX, text};
 use skiff_tests::given::{self, FOREVER};
-use skiff_tests::{bucket, docker::Engine, hosts::Hosts, wait, world::World};
+use skiff_tests::{docker::Engine, hosts::Hosts, wait, world::World};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
@@ -137,14 +138,18 @@ fn moved(cluster: &Cluster) {
 fn in_a_bucket(cluster: &Cluster) {
     let (secrets, backup) = (
         "/api/v1/namespaces/kube-system/secrets",
-        "volume backup data --to s3://b/dä+ta.tar",
+        "volume backup data --to s3://plain/dä+ta.tar",
     );
-    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "skiff-s3"}, "stringData":
-        {"AWS_ENDPOINT_URL": bucket::serve(&cluster.hosts().own_address()), "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "wrong"}});
+    let minio = Minio::start();
+    let proxy = Proxy::start(&cluster.hosts().own_address(), &minio.address, |_| {
+        (Fault::None, None)
+    });
+    let mut secret = bucket::secret(&proxy.endpoint, minio.keys());
+    secret["stringData"]["AWS_SECRET_ACCESS_KEY"] = "wrong".into();
     cluster.api().create(secrets, &secret);
     let refused = cluster.skiff(backup).refused();
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");
-    let right = json!({"stringData": {"AWS_SECRET_ACCESS_KEY": bucket::SECRET}});
+    let right = json!({"stringData": minio.keys()});
     assert_eq!(
         cluster
             .api()
@@ -155,7 +160,7 @@ fn in_a_bucket(cluster: &Cluster) {
     cluster.skiff(backup).ok();
     let said = cluster.skiff("volume restore data").ok();
     assert!(
-        said.contains("from s3://b/") && said.contains("s old"),
+        said.contains("from s3://plain/") && said.contains("s old"),
         "{said}"
     );
 }

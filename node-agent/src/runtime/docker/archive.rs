@@ -1,7 +1,6 @@
 //! Images as archives: into an Engine, and out of one.
 
 use std::io;
-use std::time::Duration;
 
 use bollard::Docker;
 use bollard::models::BuildInfo;
@@ -13,10 +12,6 @@ use super::image::{self, INSPECT_TIMEOUT};
 use super::open;
 use crate::images::LOADED;
 use crate::runtime::{Archive, ImageInfo, RuntimeError, Step};
-
-/// The largest images over the slowest lines take hours. Whoever sends an archive gives up long before
-/// that if it does not move.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 /// What the Engine says before the name of an image that it has taken in, and before its id if the
 /// image has no name.
@@ -33,7 +28,10 @@ pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String
     let told = news.try_fold(String::new(), |told, news: BuildInfo| {
         std::future::ready(Ok(told + news.stream.as_deref().unwrap_or_default()))
     });
-    let told = within(step, Subject::Engine, LOAD_TIMEOUT, told).await?;
+    // No deadline: the server cancels a load that makes no progress.
+    let told = told
+        .await
+        .map_err(|error| classify(step, Subject::Engine, error))?;
     let names = names(&told);
     if names.is_empty() {
         let message = "there is no image in it; `docker save` makes such an archive".to_owned();

@@ -1,5 +1,6 @@
 use std::os::unix::fs::{MetadataExt as _, symlink};
 
+use skiff_api::volume::trailer::Trailer;
 use tar::EntryType::{Directory, Link, Regular, Symlink};
 
 use super::*;
@@ -89,6 +90,74 @@ fn tar_reads_a_backup_and_what_it_packs_is_restored() {
         None
     );
     assert_eq!(fs::read(managed.dir("b").join("d/file")).unwrap(), b"data");
+}
+
+/// Collects an archive, and cuts a file to one byte as soon as its header is written.
+struct Truncating(PathBuf, Vec<u8>);
+
+impl Write for Truncating {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if bytes.starts_with(b"log") {
+            let name = bytes.split(|byte| *byte == 0).next().unwrap();
+            fs::write(self.0.join(str::from_utf8(name).unwrap()), "x")?;
+        }
+        self.1.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn an_archive_names_the_files_that_shrank_and_is_still_restored() {
+    let cases = [
+        (0, None),
+        (
+            1,
+            Some("1 file shrank while it was read, and is padded with zeros: \"log-ü0\""),
+        ),
+        (99, Some("99 files shrank while they were read")),
+    ];
+    for (count, expected) in cases {
+        let (dir, managed) = node();
+        for number in 0..count {
+            fs::write(managed.dir("a").join(format!("log-ü{number}")), "xyz").unwrap();
+        }
+        let mut writer = Truncating(managed.dir("a"), Vec::new());
+        managed.export("a", Millis(7000), &mut writer).unwrap();
+        let (archive, mut trailer) = (writer.1, Trailer::default());
+        archive.chunks(700).for_each(|piece| trailer.push(piece));
+        let warning = trailer.warning();
+        assert_eq!(warning.is_some(), expected.is_some());
+        assert!(
+            warning
+                .unwrap_or_default()
+                .starts_with(expected.unwrap_or_default())
+        );
+        assert_eq!(managed.import("b", &*archive).unwrap(), Some(Millis(7000)));
+        if count > 0 {
+            assert_eq!(fs::read(managed.dir("b").join("log-ü0")).unwrap(), b"x\0\0");
+        }
+        fs::write(dir.path().join("a.tar"), archive).unwrap();
+        let mut tar = std::process::Command::new("tar");
+        let tar = tar
+            .args(["tf", "a.tar"])
+            .current_dir(&dir)
+            .output()
+            .unwrap();
+        assert!(tar.status.success() && tar.stderr.is_empty(), "{tar:?}");
+    }
+}
+
+#[test]
+fn the_estimate_counts_holes_as_the_archive_does() {
+    let ((_dir, managed), mut archive) = (node(), Vec::new());
+    let sparse = File::create(managed.dir("a").join("sparse")).unwrap();
+    sparse.set_len(1 << 20).unwrap();
+    managed.export("a", Millis(7000), &mut archive).unwrap();
+    let estimate = managed.estimate("a").unwrap();
+    assert!(estimate.abs_diff(archive.len() as u64) < 4096, "{estimate}");
 }
 
 #[test]

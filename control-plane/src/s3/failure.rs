@@ -1,0 +1,212 @@
+//! Why a request to S3 failed, whether a retry can help, and what the user can do about it.
+
+use std::error::Error;
+use std::fmt::{self, Display};
+use std::time::Duration;
+
+use http::response::Parts;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
+
+use super::config::{ADDRESSING, SECRET, Settings};
+use super::{header, xml};
+
+/// Error codes that are retried whatever the status is. The last two mean that a body was damaged on its way.
+const TRANSIENT_CODES: [&str; 7] = [
+    "InternalError",
+    "OperationAborted",
+    "RequestTimeout",
+    "ServiceUnavailable",
+    "SlowDown",
+    "BadDigest",
+    "IncompleteBody",
+];
+/// Characters of S3's text that go into an error, which may become an Event.
+const TEXT_MAX: usize = 400;
+
+/// One failed attempt.
+#[derive(Debug, Default)]
+pub(super) struct Failure {
+    message: String,
+    /// The HTTP status, or 0 without a response.
+    pub(super) status: u16,
+    /// S3's error code, or the empty text.
+    pub(super) code: String,
+    pub(super) is_transient: bool,
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl Failure {
+    pub(super) fn permanent(message: impl Display) -> Self {
+        Self {
+            message: message.to_string(),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn transient(message: impl Display) -> Self {
+        Self {
+            is_transient: true,
+            ..Self::permanent(message)
+        }
+    }
+
+    /// A connection could not be made, or broke.
+    pub(super) fn of_connection(error: &(dyn Error + 'static)) -> Self {
+        let causes = std::iter::successors(Some(error), |&error| error.source());
+        let causes: Vec<_> = causes.map(ToString::to_string).collect();
+        Self::transient(causes.join(": "))
+    }
+
+    /// A response with a failed status, or one whose body is not the expected result.
+    pub(super) fn of_response(head: &Parts, body: &str, settings: &Settings) -> Self {
+        let (status, code) = (head.status, xml::element(body, "Code").unwrap_or_default());
+        let is_transient = match status.as_u16() {
+            _ if TRANSIENT_CODES.contains(&&*code) => true,
+            200..300 => code.is_empty(),
+            501 | 505 => false,
+            other => matches!(other, 408 | 429 | 500..),
+        };
+        let mut text = match (status.is_success(), &*code) {
+            (true, "") => "the response is incomplete".to_owned(),
+            (true, code) => code.to_owned(),
+            (false, code) => format!("{status} {code}").trim_end().to_owned(),
+        };
+        if let Some(message) = xml::element(body, "Message") {
+            text = format!("{text}: {}", message.trim_end_matches('.'));
+        }
+        let mut message = printable(&text);
+        if let Some(remedy) = remedy(head, body, &code, settings) {
+            message = format!("{message}; {} in the Secret {SECRET}", printable(&remedy));
+        }
+        let retry_after = header(&head.headers, "retry-after");
+        Self {
+            message,
+            status: status.as_u16(),
+            code,
+            is_transient,
+            retry_after: retry_after.and_then(|value| delay(value, Timestamp::now())),
+        }
+    }
+}
+
+impl Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+fn printable(text: &str) -> String {
+    let text = text.replace(char::is_control, " ");
+    text.chars().take(TEXT_MAX).collect()
+}
+
+/// The change of the Secret that fixes an error.
+fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<String> {
+    let region = header(&head.headers, "x-amz-bucket-region").map(str::to_owned);
+    let region = region.or_else(|| xml::element(body, "Region"));
+    let region = region.filter(|region| !region.is_empty() && region != settings.region());
+    // Some servers name their region in every error.
+    let is_misdirected = head.status.is_redirection()
+        || matches!(
+            code,
+            "AuthorizationHeaderMalformed" | "IllegalLocationConstraintException" | "InvalidRegion"
+        );
+    Some(match (code, region) {
+        (_, Some(region)) if is_misdirected => {
+            format!("the bucket is in region {region}: set AWS_REGION={region}")
+        }
+        _ if is_misdirected => "check AWS_REGION and AWS_ENDPOINT_URL".into(),
+        ("ExpiredToken" | "InvalidToken" | "InvalidTokenId", _) => {
+            "renew the keys and AWS_SESSION_TOKEN".into()
+        }
+        ("InvalidAccessKeyId" | "SignatureDoesNotMatch", _) => "check the keys".into(),
+        ("SecondLevelDomainForbidden" | "PathStyleDomainForbidden", _) => {
+            format!("set {ADDRESSING}=virtual")
+        }
+        _ => return None,
+    })
+}
+
+/// The value of `Retry-After`: seconds or a date.
+fn delay(value: &str, now: Timestamp) -> Option<Duration> {
+    if let Ok(seconds) = value.trim().parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let time = DateTimeParser::new().parse_timestamp(value).ok()?;
+    time.duration_since(now).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(status: u16, header: (&str, &str), body: &str) -> Failure {
+        let response = http::Response::builder().status(status);
+        let response = response.header(header.0, header.1).body(()).unwrap();
+        Failure::of_response(&response.into_parts().0, body, &Settings::default())
+    }
+
+    #[test]
+    fn only_failures_that_can_pass_are_retried() {
+        let cases = [
+            (500, "", true),
+            (502, "", true),
+            (503, "SlowDown", true),
+            (429, "", true),
+            (400, "RequestTimeout", true),
+            (200, "InternalError", true),
+            (200, "", true),
+            (200, "InvalidPart", false),
+            (501, "NotImplemented", false),
+            (403, "AccessDenied", false),
+            (404, "NoSuchKey", false),
+            (412, "PreconditionFailed", false),
+            (301, "PermanentRedirect", false),
+        ];
+        for (status, code, is_transient) in cases {
+            let found = failure(status, ("a", "b"), &format!("<Code>{code}</Code>"));
+            assert_eq!(found.is_transient, is_transient, "{status} {code}");
+        }
+    }
+
+    #[test]
+    fn an_error_has_the_message_and_the_remedy() {
+        let region = ("x-amz-bucket-region", "eu-west-1");
+        let body = "<Code>PermanentRedirect</Code><Message>Use &quot;it&quot;.</Message>";
+        assert_eq!(
+            failure(301, region, body).to_string(),
+            "301 Moved Permanently PermanentRedirect: Use \"it\"; the bucket is in region eu-west-1: \
+             set AWS_REGION=eu-west-1 in the Secret skiff-s3"
+        );
+        let body = "<Code>AuthorizationHeaderMalformed</Code><Region>auto</Region>";
+        assert!(
+            failure(400, ("a", "b"), body)
+                .message
+                .contains("set AWS_REGION=auto")
+        );
+        let body = "<Code>NoSuchKey</Code><Message>a\nb</Message>";
+        assert_eq!(
+            failure(404, region, body).message,
+            "404 Not Found NoSuchKey: a b"
+        );
+    }
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let now = "2015-10-21T07:28:00Z".parse().unwrap();
+        let cases = [
+            ("7", Some(7)),
+            ("Wed, 21 Oct 2015 07:28:30 GMT", Some(30)),
+            ("Wed, 21 Oct 2015 07:27:00 GMT", None),
+            ("soon", None),
+        ];
+        for (value, seconds) in cases {
+            assert_eq!(
+                delay(value, now),
+                seconds.map(Duration::from_secs),
+                "{value}"
+            );
+        }
+    }
+}
