@@ -83,7 +83,8 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Running
         let mut beside = JoinSet::new();
         beside.spawn(warn_if_no_node(seen));
         beside.spawn(follow_kubeconfig(client.clone(), kubeconfig));
-        if let Err(error) = gateway.run(client, catalog, applied, until).await {
+        let objects = watch::Sender::default();
+        if let Err(error) = gateway.run(client, objects, catalog, applied, until).await {
             tracing::error!(%error, "the gateway ended");
         }
     });

@@ -1,5 +1,6 @@
 //! Puts a gateway together: doors, workers, and the task that keeps what they serve.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZero;
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access_log::AccessLog;
 use crate::config::Config;
 use crate::keep::{self, NOTES_QUEUE, Objects, Sources};
-use crate::serve::{Front, Shared, Workers, listen};
+use crate::serve::{Front, Shared, Workers, listen, reject};
 use crate::tls::{self, Resolver};
 use crate::{admin, keep::keep, report};
 
@@ -113,18 +114,25 @@ impl Gateway {
         fronts.chain(admin).collect()
     }
 
-    /// Serves by what the servers say until `stop`, and then until requests under way are over.
+    /// Answers 503 for as long as it is polled: for a caller that cannot run the gateway yet.
+    pub async fn reject(&self) -> Infallible {
+        reject(&self.fronts).await
+    }
+
+    /// Serves by what the servers say until `stop`, and then until requests under way are over. Their objects are
+    /// published in `shown`. What the caller puts there is served until they have answered.
     ///
     /// # Errors
     /// [`GatewayError::Worker`] if no thread can be started.
     pub async fn run(
         self,
         client: Client,
+        shown: watch::Sender<Arc<Objects>>,
         catalog: watch::Receiver<Arc<Catalog>>,
         applied: watch::Sender<Revision>,
         stop: CancellationToken,
     ) -> Result<(), GatewayError> {
-        let (shown, objects) = watch::channel(Arc::new(Objects::default()));
+        let objects = shown.subscribe();
         let (notes, told) = mpsc::channel(NOTES_QUEUE);
         let (reports, reported) = watch::channel(Arc::new(self.config.report()));
         let mut tasks = JoinSet::new();
@@ -180,8 +188,9 @@ impl Gateway {
         }
         let let_in = async {
             // Until the routes are known, nobody is told that there are none.
-            if is_ready.wait_for(|ready| *ready).await.is_err() {
-                return;
+            tokio::select! {
+                ready = is_ready.wait_for(|ready| *ready) => if ready.is_err() { return },
+                never = reject(&self.fronts) => match never {},
             }
             let fronts = self.fronts.into_iter();
             let doors = fronts.map(|front| workers.take_in(front, &stop));

@@ -41,7 +41,7 @@ pub(crate) type File = Result<Vec<u8>, Arc<str>>;
 pub type Pair = Result<(Vec<u8>, Vec<u8>), Arc<str>>;
 
 /// The objects that a gateway is made from, beside the catalog.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
     /// All Ingresses, whoever serves them.
     pub ingresses: Vec<Ingress>,

@@ -7,6 +7,7 @@ mod http1;
 mod http2;
 mod presence;
 mod tracked;
+mod unavailable;
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -33,6 +34,7 @@ pub(crate) use accept::{Front, Workers, listen};
 pub(crate) use activity::{Activity, Turn};
 use tracked::Io;
 pub(crate) use tracked::Tracked;
+pub(crate) use unavailable::reject;
 
 /// The longest that a head of a request may take, and a handshake.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(15);

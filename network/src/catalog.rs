@@ -2,6 +2,7 @@
 //! Pure. Cheap to clone, and cheap to compare with the one before.
 
 mod read;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -11,11 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
 use skiff_api::{Kind, Revision};
 use skiff_client::Event;
 
+pub use self::snapshot::Snapshot;
+
 /// Which service: its namespace and name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServiceKey {
     /// The namespace.
     pub namespace: Arc<str>,
@@ -42,7 +46,9 @@ impl fmt::Display for ServiceKey {
 }
 
 /// A transport protocol of a port.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub enum Protocol {
     /// TCP, which is meant where nothing is said.
     #[default]
@@ -66,7 +72,7 @@ impl Protocol {
 }
 
 /// How a service is reached.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reach {
     /// At addresses of its own inside the cluster, the main one first.
     ClusterIp(Vec<IpAddr>),
@@ -77,7 +83,7 @@ pub enum Reach {
 }
 
 /// A service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
     /// Which.
     pub key: ServiceKey,
@@ -100,7 +106,7 @@ pub struct Service {
 }
 
 /// A port of a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
     /// Its name; empty where the service has only one.
     pub name: Arc<str>,
@@ -115,7 +121,7 @@ pub struct Port {
 }
 
 /// Some endpoints of a service: an EndpointSlice.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
     /// The slice's own namespace and name.
     pub key: ServiceKey,
@@ -126,11 +132,12 @@ pub struct Slice {
     /// The endpoints.
     pub endpoints: Vec<Endpoint>,
     /// The write that made it so.
+    #[serde(skip)]
     pub revision: Revision,
 }
 
 /// A port of a slice's endpoints.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlicePort {
     /// The name of the service's port that leads here.
     pub name: Arc<str>,
@@ -141,7 +148,7 @@ pub struct SlicePort {
 }
 
 /// One endpoint: a pod, mostly.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
     /// Its address. Slices of names instead of addresses are left out.
     pub address: IpAddr,
@@ -184,7 +191,7 @@ pub struct Backend {
 }
 
 /// A node, as far as its pods are to be reached.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
     /// Its name.
     pub name: Arc<str>,
@@ -200,7 +207,7 @@ pub struct Node {
 pub const ANNOTATION_PREFIX: &str = "network.skiff.io/";
 
 /// A range of addresses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cidr {
     /// Its first address.
     pub address: IpAddr,

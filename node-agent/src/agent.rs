@@ -44,6 +44,7 @@ use crate::config::AgentConfig;
 use crate::directory::Known;
 use crate::identity::{Home, Identity, IdentityError, USER};
 use crate::join::{self, JoinError};
+use crate::last_state::LastState;
 use crate::machine::Whose;
 use crate::network::forward;
 use crate::node::{self, Facts};
@@ -131,10 +132,11 @@ pub async fn run(
     let servers = Known::new(config.servers.clone(), home.servers()?);
     config.servers = servers.given_first();
     let (identity, engine) = tokio::select! {
-        begun = begin(&config, &home, &*runtime) => begun?,
+        begun = gateway::rejecting(gateway.as_ref(), begin(&config, &home, &*runtime)) => begun?,
         () = shutdown.cancelled() => return Ok(()),
     };
     let overlay = Overlay::of(&identity.instance);
+    let last_state = LastState::new(&config.data_dir, &identity.instance);
     let client = client(servers.all(), &identity)?;
     let facts = Facts::read(&config, engine, node::address(&config));
     let (known, identity) = watch::channel(Arc::new(identity));
@@ -153,7 +155,8 @@ pub async fn run(
     let mut lasting = JoinSet::new();
     lasting.spawn(follow_network(client.clone(), shown));
     lasting.spawn(async move { renewal.run(&name).await });
-    let gateway = gateway.map(|opened| gateway::start(opened, client.clone(), catalog.clone()));
+    last_state.keep_network(client.clone(), catalog.clone());
+    let gateway = gateway::start(gateway, &client, &catalog, &last_state);
     let mut agent = Agent {
         process: format!("{:032x}", rand::random::<u128>()),
         fence: Arc::new(crate::fence::Fence::take_over(&config).await),
@@ -169,13 +172,27 @@ pub async fn run(
         welcome: watch::Sender::new(false),
         servers: watch::Sender::new(Arc::new(servers)),
         catalog,
+        last_state,
         gateway: gateway.as_ref().map(|running| running.applied.clone()),
         pods: None,
         tasks: JoinSet::new(),
     };
     let ended = keep(&mut agent, &mut lasting, &shutdown).await;
+    end(&mut agent, gateway, ended).await
+}
+
+/// Stops the agent's parts in order.
+async fn end(
+    agent: &mut Agent,
+    gateway: Option<gateway::Running>,
+    ended: Result<(), AgentError>,
+) -> Result<(), AgentError> {
     if ended.is_ok() {
         agent.leave().await;
+    }
+    agent.last_state.finish().await;
+    if ended.as_ref().is_err_and(AgentError::is_refusal) {
+        agent.last_state.forget_gateway();
     }
     if let Some(gateway) = gateway {
         gateway.stop().await;

@@ -41,6 +41,7 @@ mod https;
 pub mod identity;
 pub mod images;
 pub mod join;
+mod last_state;
 pub mod machine;
 pub mod memory;
 pub mod network;

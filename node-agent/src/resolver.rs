@@ -1,12 +1,13 @@
 //! Keeps the node's resolver going: a process of its own at the first address of the node's pods,
 //! fed with what the catalog says. The process outlives the agent; an agent that starts adopts it,
-//! or replaces it where it runs another program, without a question being lost.
+//! or replaces it where it runs another program, without a question being lost. If the process has died
+//! and no server answers, a new one is started with the last state.
 
 mod child;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,7 @@ use tokio::time::{sleep, timeout};
 
 use self::child::Child;
 use crate::chain::Chain;
+use crate::last_state::{LastState, SERVERS_WAIT};
 use crate::network::{Settings, settings};
 
 /// The process's folder in the agent's data directory.
@@ -94,15 +96,23 @@ pub(crate) struct Keeper {
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     /// Where it is told what pods must know.
     pub(crate) shown: watch::Sender<Option<ClusterDns>>,
+    /// Whether a server has accepted this agent. Until then no running process is touched.
+    pub(crate) welcome: watch::Receiver<bool>,
+    /// What is served until then.
+    pub(crate) last_state: LastState,
 }
 
 impl Keeper {
     /// Runs for as long as it is polled. The process goes on.
     pub(crate) async fn run(self) {
-        let settings = settings::read(&self.client).await;
+        let mut child = Child::new(&self.program, &self.dir);
+        let settings = tokio::select! {
+            settings = self.servers_answer() => settings,
+            never = self.serve_last_state(&mut child) => match never {},
+        };
+        let Some(settings) = settings else { return };
         let mut catalog = self.catalog.clone();
         let mut failing = false;
-        let mut child = Child::new(&self.program, &self.dir);
         loop {
             let Ok(address) = self.address(&mut catalog).await else {
                 return;
@@ -134,6 +144,40 @@ impl Keeper {
                 }
             }
             failing = false;
+        }
+    }
+
+    /// Waits until the servers have accepted this agent and sent all that the process needs.
+    async fn servers_answer(&self) -> Option<Settings> {
+        let (mut welcome, mut catalog) = (self.welcome.clone(), self.catalog.clone());
+        welcome.wait_for(|welcome| *welcome).await.ok()?;
+        let settings = settings::read(&self.client).await;
+        catalog.wait_for(|catalog| catalog.synced).await.ok()?;
+        Some(settings)
+    }
+
+    /// Starts a process with the last state whenever none holds the port. One that runs knows at least as much.
+    async fn serve_last_state(&self, child: &mut Child) -> Infallible {
+        sleep(SERVERS_WAIT).await;
+        let saved = self.last_state.network().await;
+        let found = saved.and_then(|(settings, catalog)| {
+            let address = range_address(&catalog, &self.node)?;
+            Some((self.config(address, &settings), feed::everything(&catalog)))
+        });
+        let Some((config, lines)) = found else {
+            return std::future::pending().await;
+        };
+        let mut failing = false;
+        loop {
+            // After a reboot this fails too: the address comes with the pod network, and no pod runs without it.
+            if UdpSocket::bind(config.listen).is_ok() {
+                let started = start_with(child, &config, &lines).await;
+                if let Some(error) = started.as_ref().err().filter(|_| !failing) {
+                    tracing::warn!(error = %Chain(error), "cannot start the DNS server; will retry");
+                }
+                failing = started.is_err();
+            }
+            sleep(RETRY).await;
         }
     }
 
@@ -226,6 +270,16 @@ impl Keeper {
             }
         }
     }
+}
+
+async fn start_with(
+    child: &mut Child,
+    config: &ProcessConfig,
+    lines: &[Line],
+) -> Result<(), ResolverError> {
+    child.start(config)?;
+    let mut stream = child.answer(&config.hello()).await?;
+    write(&mut stream, lines).await.map_err(ResolverError::Tell)
 }
 
 fn range_address(catalog: &Catalog, node: &str) -> Option<IpAddr> {

@@ -30,6 +30,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondEngine]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[Docker26]),
+    ("hosts_last_state", &[Nodes]),
     ("hosts_transfers", &[Nodes, S3]),
     ("identities", &[Docker]),
     ("images", &[Docker, Busybox, Registry]),

@@ -50,6 +50,7 @@ pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
         missing: KINDS.iter().map(|kind| kind.info().plural).collect(),
         ..Known::default()
     };
+    let mut is_first = true;
     let mut again = interval(SECRETS_AGAIN);
     again.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -67,8 +68,15 @@ pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
         if !known.missing.is_empty() {
             continue;
         }
+        let only_new = changed && !is_first;
+        if std::mem::take(&mut is_first) {
+            // Secrets from the agent's state file stay if the servers go away again before they are read.
+            let saved = Arc::clone(&shown.borrow());
+            known.secrets.clone_from(&saved.secrets);
+            known.passwords.clone_from(&saved.passwords);
+        }
         // An Ingress that names a new Secret is shown with it, not before it.
-        let renewed = known.read_secrets(&client, changed).await;
+        let renewed = known.read_secrets(&client, only_new).await;
         if changed || renewed {
             shown.send_replace(Arc::new(known.objects()));
         }

@@ -43,8 +43,8 @@ pub(crate) struct Workers {
 /// A door.
 #[derive(Debug)]
 pub(crate) struct Front {
-    listener: TcpListener,
-    tls: bool,
+    pub(super) listener: TcpListener,
+    pub(super) tls: bool,
 }
 
 impl Front {

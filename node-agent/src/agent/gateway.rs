@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use skiff_api::Revision;
 use skiff_client::Client;
-use skiff_gateway::Gateway;
+use skiff_gateway::{Gateway, Objects};
 use skiff_network::Catalog;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -14,6 +14,7 @@ use super::AgentError;
 use super::tasks::Agent;
 use crate::chain::Chain;
 use crate::config::AgentConfig;
+use crate::last_state::{LastState, SERVERS_WAIT};
 
 /// A gateway that runs.
 pub(super) struct Running {
@@ -32,24 +33,98 @@ pub(super) async fn open(config: &AgentConfig) -> Result<Option<Gateway>, AgentE
     Ok(Some(opened.map_err(AgentError::Gateway)?))
 }
 
-/// Lets requests in once the routes are known.
+/// Waits for something that the gateway cannot start without. Its clients get 503 meanwhile.
+pub(super) async fn rejecting<T>(gateway: Option<&Gateway>, wait: impl Future<Output = T>) -> T {
+    let Some(gateway) = gateway else {
+        return wait.await;
+    };
+    tokio::select! {
+        done = wait => done,
+        never = gateway.reject() => match never {},
+    }
+}
+
+/// Lets requests in once the routes are known, from the servers or from the last state.
 pub(super) fn start(
-    gateway: Gateway,
-    client: Client,
-    catalog: watch::Receiver<Arc<Catalog>>,
-) -> Running {
+    gateway: Option<Gateway>,
+    client: &Client,
+    live: &watch::Receiver<Arc<Catalog>>,
+    last: &LastState,
+) -> Option<Running> {
+    let Some(gateway) = gateway else {
+        last.forget_gateway();
+        return None;
+    };
     let (applying, applied) = watch::channel(Revision(0));
+    let (objects, catalog) = (watch::Sender::default(), watch::Sender::default());
+    last.keep_gateway(objects.subscribe());
     let stop = CancellationToken::new();
-    let until = stop.clone();
+    let (client, live, last) = (client.clone(), live.clone(), last.clone());
+    let served = catalog.subscribe();
+    let run = gateway.run(client, objects.clone(), served, applying, stop.clone());
     let task = tokio::spawn(async move {
-        if let Err(error) = gateway.run(client, catalog, applying, until).await {
+        let feed = async {
+            tokio::join!(forward(live, &catalog), restore(&last, &objects, &catalog));
+            std::future::pending().await
+        };
+        let ended = tokio::select! {
+            ended = run => ended,
+            never = feed => never,
+        };
+        if let Err(error) = ended {
             tracing::error!(error = %Chain(&error), "the gateway ended");
         }
     });
-    Running {
+    Some(Running {
         applied,
         task,
         stop,
+    })
+}
+
+/// Passes each catalog of the servers on. The gateway has a channel of its own: the rest of the agent must not
+/// take a saved catalog for the current one.
+async fn forward(mut live: watch::Receiver<Arc<Catalog>>, shown: &watch::Sender<Arc<Catalog>>) {
+    loop {
+        let catalog = Arc::clone(&live.borrow_and_update());
+        if catalog.synced {
+            shown.send_replace(catalog);
+        }
+        if live.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Fills in from the last state what the servers have not sent in time.
+async fn restore(
+    last: &LastState,
+    objects: &watch::Sender<Arc<Objects>>,
+    catalog: &watch::Sender<Arc<Catalog>>,
+) {
+    tokio::time::sleep(SERVERS_WAIT).await;
+    fill(objects, |objects| objects.synced, last.gateway()).await;
+    let saved = async { last.network().await.map(|(_, catalog)| catalog) };
+    fill(catalog, |catalog| catalog.synced, saved).await;
+}
+
+/// Publishes the saved value unless the servers' value is there first.
+async fn fill<T>(
+    shown: &watch::Sender<Arc<T>>,
+    is_synced: fn(&T) -> bool,
+    saved: impl Future<Output = Option<T>>,
+) {
+    if is_synced(&shown.borrow()) {
+        return;
+    }
+    if let Some(saved) = saved.await {
+        shown.send_if_modified(|shown| {
+            let is_missing = !is_synced(shown);
+            if is_missing {
+                *shown = Arc::new(saved);
+            }
+            is_missing
+        });
     }
 }
 

@@ -51,6 +51,8 @@ pub(super) struct Agent {
     pub(super) authorities: watch::Sender<Vec<String>>,
     /// Nodes, services, endpoints.
     pub(super) catalog: watch::Receiver<Arc<Catalog>>,
+    /// What the gateway and the DNS server serve until the servers answer.
+    pub(super) last_state: crate::last_state::LastState,
     /// The revision whose endpoints the node's gateway uses, if it runs one.
     pub(super) gateway: Option<watch::Receiver<Revision>>,
     /// The node's pods, once the agent has started.
@@ -287,8 +289,10 @@ impl Agent {
             resolv_conf: self.config.resolv_conf.clone(),
             catalog: self.catalog.clone(),
             shown,
+            welcome: self.welcome.subscribe(),
+            last_state: self.last_state.clone(),
         };
-        self.once_welcome(keeper.run());
+        self.tasks.spawn(keeper.run());
         Names {
             cluster,
             host_file: self.config.resolv_conf.clone(),

@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::{Key, Kind};
 use skiff_client::Client;
@@ -18,7 +19,7 @@ const NAME: &str = "skiff-network";
 const RETRY: Duration = Duration::from_secs(1);
 
 /// What every node of the cluster must agree on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
     /// The range of all pods of the cluster.
     pub pod_cidr: Cidr,

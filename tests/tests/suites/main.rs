@@ -20,6 +20,7 @@ mod gateway;
 mod gateway_agent;
 mod harness;
 mod hosts_docker;
+mod hosts_last_state;
 mod hosts_transfers;
 mod identities;
 mod images;
