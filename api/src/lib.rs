@@ -5,6 +5,7 @@ pub mod autoscaler;
 pub mod canary;
 pub mod definition;
 pub mod duration;
+pub mod exclusive;
 pub mod fence;
 pub mod gateway;
 pub mod identity;

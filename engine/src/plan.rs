@@ -25,6 +25,7 @@ mod endpoint_slice;
 mod endpoints;
 mod ephemeral_volume;
 mod events;
+mod exclusive;
 mod fencing;
 mod garbage;
 mod ingress_status;

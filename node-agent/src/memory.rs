@@ -21,7 +21,7 @@ pub const BACKOFF_MAX: Duration = Duration::from_secs(300);
 /// Trying again costs one read of an object here, and people wait for it while they repair things.
 const RETRY_CONFIG: Duration = Duration::from_secs(5);
 
-/// Looking whether the pod network is there costs nothing.
+/// Looking whether the pod network is there, or a predecessor is gone, costs nothing.
 const RETRY_NETWORK: Duration = Duration::from_secs(1);
 
 /// How long a failure is shown as itself before it is shown as a back-off.
@@ -56,6 +56,8 @@ pub enum FailureKind {
     Volume,
     /// The pod network is not there.
     Network,
+    /// A deleted pod may still be writing to its volumes.
+    Predecessor,
     /// The sandbox could not be made.
     Sandbox,
     /// The image could not be fetched.
@@ -80,7 +82,7 @@ impl Failure {
     pub fn pause(&self) -> Duration {
         match self.kind {
             FailureKind::Volume | FailureKind::Config => RETRY_CONFIG,
-            FailureKind::Network => RETRY_NETWORK,
+            FailureKind::Network | FailureKind::Predecessor => RETRY_NETWORK,
             FailureKind::Unsupported => BACKOFF_MAX,
             FailureKind::Sandbox
             | FailureKind::Image
@@ -103,9 +105,10 @@ impl Failure {
     pub fn reason(&self, now: Millis) -> &'static str {
         let fresh = now.since(self.at) < FRESH;
         match self.kind {
-            FailureKind::Network | FailureKind::Sandbox | FailureKind::Volume => {
-                "ContainerCreating"
-            }
+            FailureKind::Network
+            | FailureKind::Predecessor
+            | FailureKind::Sandbox
+            | FailureKind::Volume => "ContainerCreating",
             FailureKind::Unsupported | FailureKind::Config => "CreateContainerConfigError",
             FailureKind::Image if fresh => "ErrImagePull",
             FailureKind::Image => "ImagePullBackOff",

@@ -4,6 +4,7 @@
 
 mod backoff;
 mod done;
+mod predecessor;
 mod start;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,8 @@ pub struct PodPlan {
 /// One step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
+    /// Report why the pod waits for another one that writes its data.
+    AwaitPredecessor(String),
     /// Make volumes and sandbox.
     StartSandbox {
         /// Which sandbox of the pod.

@@ -360,7 +360,8 @@ fn patience(actions: &[Action]) -> Option<Duration> {
                     .map(|stop| stop.grace)
                     .fold(longest, Duration::max);
             }
-            Action::Resize { .. }
+            Action::AwaitPredecessor(_)
+            | Action::Resize { .. }
             | Action::RemoveContainer(_)
             | Action::RemoveSandbox(_)
             | Action::RemoveVolumes

@@ -229,6 +229,9 @@ impl Work {
     async fn step(&mut self, action: &Action) -> Result<(), Stopped> {
         let runtime = Arc::clone(&self.tools.runtime);
         match action {
+            Action::AwaitPredecessor(why) => {
+                Err(Stopped::Failed(FailureKind::Predecessor, why.clone()))
+            }
             Action::StartSandbox { attempt } => self.start_sandbox(*attempt).await,
             Action::StartContainer { name, attempt } => self.start_container(name, *attempt).await,
             Action::Resize { id, resources } => {
@@ -289,6 +292,7 @@ impl Work {
             FailureKind::ImageName | FailureKind::PostStart | FailureKind::Volume => message,
             FailureKind::Unsupported
             | FailureKind::Network
+            | FailureKind::Predecessor
             | FailureKind::Sandbox
             | FailureKind::ImageNever
             | FailureKind::Config
@@ -327,6 +331,7 @@ const fn event_reason(kind: FailureKind) -> &'static str {
         FailureKind::Unsupported => "Unsupported",
         FailureKind::Volume => "FailedMount",
         FailureKind::Network => "NetworkNotReady",
+        FailureKind::Predecessor => "WaitingForPredecessor",
         FailureKind::ImageName => "InspectFailed",
         FailureKind::PostStart => "FailedPostStartHook",
         FailureKind::Sandbox

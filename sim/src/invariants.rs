@@ -18,6 +18,7 @@ pub mod priorities;
 pub mod revisions;
 pub mod schedule;
 pub mod silence;
+pub mod single_writer;
 pub mod watches;
 
 use skiff_api::Revision;
@@ -168,6 +169,7 @@ impl Witness {
     /// This is what all nodes run at one instant.
     pub fn nodes_run(&mut self, nodes: &[healed::NodeSeen]) {
         self.judge(fenced::SENTENCE, fenced::check(nodes));
+        self.judge(single_writer::SENTENCE, single_writer::check(nodes));
     }
 
     /// A server has applied everything up to an index of the log.

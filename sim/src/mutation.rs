@@ -51,13 +51,15 @@ pub enum Mutation {
     ForgetOrder,
     /// They take every volume for free.
     ForgetClaims,
+    /// They take every claim for `ReadWriteMany`, and replace a pod that may still be writing.
+    ShareClaims,
     /// The scheduler takes one of two equal priorities for the higher.
     PreemptEquals,
 }
 
 impl Mutation {
     /// Every mistake there is.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
         Self::ForgetDisk,
@@ -77,6 +79,7 @@ impl Mutation {
         Self::ForgetSchedule,
         Self::ForgetOrder,
         Self::ForgetClaims,
+        Self::ShareClaims,
         Self::PreemptEquals,
     ];
 }
@@ -120,6 +123,7 @@ impl Mutation {
             }
             Self::ForgetOrder => ("/spec/podManagementPolicy", "Parallel".into()),
             Self::ForgetClaims => ("/spec/claimRef", Value::Null),
+            Self::ShareClaims => ("/spec/accessModes/0", "ReadWriteMany".into()),
             Self::PreemptEquals if is_rival => ("/spec/priority", 999.into()),
             _ => return None,
         };

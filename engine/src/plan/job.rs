@@ -119,7 +119,7 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
     let mut tally = Tally::read(&job);
     let over = pods
         .iter()
-        .filter(|pod| is_tracked(pod) && !run::holds_place(job.spec, pod));
+        .filter(|pod| is_tracked(pod) && !run::holds_place(&job, pod));
     let mut bytes = 0;
     let fits = |pod: &&Object| {
         let before = bytes;
@@ -127,7 +127,7 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
         before < BURST_BYTES
     };
     let over: Vec<&Object> = over.copied().take(BURST).take_while(fits).collect();
-    over.iter().for_each(|pod| tally.count(pod));
+    over.iter().for_each(|pod| tally.count(&job, pod));
     tally.write(&mut job);
     let running: Vec<&Object> = pods
         .iter()
@@ -140,7 +140,7 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
         if over.is_empty()
             && running
                 .iter()
-                .all(|pod| is_deleted(pod) && run::is_lost(pod))
+                .all(|pod| is_deleted(pod) && workload::is_lost(pod))
         {
             verdict::conclude(&mut job);
         }

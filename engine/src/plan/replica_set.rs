@@ -2,7 +2,8 @@
 //!
 //! Owns the set's pods' existence and the set's status; never touches a pod's spec or status.
 //! Pods on their way out do not count: a replacement is made at once. Nor do lost ones, of which
-//! nothing is heard; but they are never too many, and stay if they come back.
+//! nothing is heard; but they are never too many, and stay if they come back. A pod that may
+//! still be writing exclusive data (`exclusive.rs`) counts in both cases.
 
 mod stand_ins;
 mod surplus;
@@ -10,7 +11,7 @@ mod surplus;
 use skiff_api::{Kind, Labels, Object};
 
 use self::stand_ins::STANDS_IN_FOR;
-use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_ready};
+use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
 use super::{Controller, all, deletion};
 
 /// Failed pods that are kept for people to look at; older ones are removed.
@@ -31,8 +32,9 @@ pub(super) const CONTROLLER: Controller = Controller {
 pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     let staying = pods.iter().copied().filter(|pod| !is_deleted(pod)).cloned();
     let (ended, others): (Vec<Object>, Vec<Object>) = staying.partition(has_ended);
-    let is_lost = |pod: &Object| pod.pod().is_some_and(|view| view.lost);
-    let (lost, mut active): (Vec<Object>, Vec<Object>) = others.into_iter().partition(is_lost);
+    let (lost, mut active): (Vec<Object>, Vec<Object>) = others
+        .into_iter()
+        .partition(|pod| is_lost(pod) && !set.exclusive.is_held_by(pod));
     if set.is_acting() {
         let desired = set.spec["replicas"].as_u64().unwrap_or(1);
         let desired = usize::try_from(desired).unwrap_or(usize::MAX);
@@ -42,12 +44,16 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         if active.len() > desired {
             shrink(set, &mut active, &lost, desired);
         } else {
-            // A fenced pod keeps its place until it is gone.
+            // A fenced pod and a writer of exclusive data keep their places until they are gone.
             let leaving = pods.iter().filter(|pod| {
-                is_deleted(pod) && super::fencing::is_fenced(pod) && workload::may_run(pod)
+                let is_fenced = super::fencing::is_fenced(pod) && workload::may_run(pod);
+                is_deleted(pod) && (is_fenced || set.exclusive.is_held_by(pod))
             });
             let held = fresh.len() + leaving.count();
             grow(set, &mut active, &lost, desired.saturating_sub(held));
+        }
+        if active.iter().filter(|pod| !is_lost(pod)).count() < desired {
+            set.wait = set.exclusive.wait(pods.iter().copied());
         }
     }
     report(set, &active);
@@ -85,7 +91,14 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
 /// Deletes what is too much, in Kubernetes' order, and leaves the others.
 fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     surplus::sort(set.state, set.owner, active, lost);
-    let pairs = stand_ins::undecided(set.state, active, set.now());
+    let mut pairs = stand_ins::undecided(set.state, active, set.now());
+    // An older version has made stand-ins for writers of exclusive data too. They go at once.
+    let holds = |place: usize| {
+        active
+            .get(place)
+            .is_some_and(|pod| set.exclusive.is_held_by(pod))
+    };
+    pairs.retain(|pair| !holds(pair.original));
     if let Some(until) = pairs.iter().map(|pair| pair.until).min() {
         set.plan.look_again(until);
     }

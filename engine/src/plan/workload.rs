@@ -14,6 +14,7 @@ use serde_json::Value;
 use skiff_api::{Key, Kind, LabelSelector, Millis, Object};
 
 use super::condition::{self, Condition, REPLICA_FAILURE};
+use super::exclusive::{Exclusive, REPLACEMENT_WAITING, Wait};
 use super::{
     Plan, claim, controllers_of, daemon_set, deletion, is_open, job, mentions, replica_set,
     stateful_set,
@@ -43,6 +44,10 @@ pub(super) struct Workload<'a> {
     pub(super) draft: Draft,
     pub(super) stamper: &'a mut Stamper,
     pub(super) plan: Plan,
+    /// What a pod must not share with its replacement.
+    pub(super) exclusive: Exclusive,
+    /// Why a replacement is not made in this pass.
+    pub(super) wait: Option<Wait>,
     selector: LabelSelector,
     /// What a webhook has said against the next pod.
     denial: Option<&'a str>,
@@ -83,6 +88,8 @@ pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut St
         draft,
         stamper,
         plan,
+        exclusive: Exclusive::of(state, &key.namespace, &spec["template"]),
+        wait: None,
         selector,
         denial,
         refusal: None,
@@ -170,6 +177,11 @@ pub(super) fn is_deleted(object: &Object) -> bool {
 
 pub(super) fn is_ready(pod: &Object) -> bool {
     !is_deleted(pod) && pod.pod().is_some_and(|view| view.ready)
+}
+
+/// Whether a pod's node is unreachable or has lost its container runtime.
+pub(super) fn is_lost(pod: &Object) -> bool {
+    pod.pod().is_some_and(|view| view.lost)
 }
 
 pub(super) fn has_ended(pod: &Object) -> bool {
@@ -302,6 +314,10 @@ impl Workload<'_> {
                 self.declare(Severity::Warning, &failure);
             }
             None => condition::remove(&mut self.draft.value["status"], REPLICA_FAILURE),
+        }
+        match self.wait.take() {
+            Some(wait) => self.declare(wait.severity, &wait.condition()),
+            None => condition::remove(&mut self.draft.value["status"], REPLACEMENT_WAITING),
         }
         (self.plan, self.draft)
     }

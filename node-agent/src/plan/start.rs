@@ -79,6 +79,10 @@ impl<'a> Starter<'a> {
         if !self.may_try(WHOLE_POD) {
             return false;
         }
+        if let Some(why) = super::predecessor::wait(self.world, self.pod) {
+            self.plan.actions.push(Action::AwaitPredecessor(why));
+            return false;
+        }
         let attempt = self
             .sight
             .sandboxes

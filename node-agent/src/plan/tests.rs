@@ -123,6 +123,7 @@ fn show(actions: &[Action]) -> String {
         }
         Action::RemoveContainer(id) => format!("~{id}"),
         Action::RemoveSandbox(id) => format!("~{id}"),
+        Action::AwaitPredecessor(_) => "wait".into(),
         Action::RemoveVolumes => "volumes".into(),
         Action::ConfirmDeletion => "gone".into(),
     };

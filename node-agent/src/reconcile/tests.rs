@@ -5,6 +5,7 @@ mod images;
 mod isolation;
 mod lifecycle;
 mod outage;
+mod predecessors;
 mod rig;
 
 use std::time::Duration;

@@ -125,6 +125,9 @@ impl Turn<'_> {
     ) -> Result<(), Stopped> {
         let runtime = self.runtime;
         match action {
+            Action::AwaitPredecessor(why) => {
+                Err(Stopped::Failed(FailureKind::Predecessor, why.clone()))
+            }
             Action::StartSandbox { attempt } => {
                 let pod = flight.pod.as_ref().ok_or(Stopped::Runtime)?;
                 let spec = blueprint::sandbox(pod, *attempt);
@@ -215,12 +218,15 @@ fn duration(context: &mut Context, action: &Action) -> Duration {
         Action::Resize { .. } | Action::RemoveContainer(_) | Action::RemoveSandbox(_) => {
             context.some_millis(5, 100)
         }
-        Action::RemoveVolumes | Action::ConfirmDeletion => Duration::ZERO,
+        Action::AwaitPredecessor(_) | Action::RemoveVolumes | Action::ConfirmDeletion => {
+            Duration::ZERO
+        }
     }
 }
 
 const fn word(action: &Action) -> &'static str {
     match action {
+        Action::AwaitPredecessor(_) => "await predecessor",
         Action::StartSandbox { .. } => "start sandbox",
         Action::StartContainer { .. } => "start container",
         Action::Resize { .. } => "resize",

@@ -21,7 +21,8 @@ use crate::workload::stack::RIVAL;
 const STALE_MICROS: u64 = 400_000;
 
 /// The mistakes that controllers can make, by their names.
-const MISREADINGS: [(&str, Mutation); 4] = [
+const MISREADINGS: [(&str, Mutation); 5] = [
+    ("replica_set", Mutation::ShareClaims),
     ("job", Mutation::ForgetIndexes),
     ("cron_job", Mutation::ForgetSchedule),
     ("stateful_set", Mutation::ForgetOrder),

@@ -16,6 +16,8 @@ pub(crate) const BATCH: &str = "batch:v1";
 pub(crate) const BATCH_RUNS: Duration = Duration::from_millis(1500);
 /// The StatefulSet: ordered and fenced.
 pub(crate) const DATABASE: &str = "db";
+/// The Deployment of one replica on a ReadWriteOnce claim, and that claim.
+pub(crate) const LEDGER: &str = "ledger";
 /// The Deployment of the lowest priority. Its budget keeps so many pods.
 pub(crate) const BULK: &str = "bulk";
 pub(crate) const BULK_MIN: u32 = 2;
@@ -78,6 +80,40 @@ fn database() -> Call {
     object(Kind::StatefulSet, DATABASE, json!({"spec": spec}))
 }
 
+/// Its pod is evicted from a node that is unreachable for a few seconds, so that outages are both short and long.
+fn ledger() -> Call {
+    let labels = json!({"app": LEDGER});
+    let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
+        "effect": "NoExecute", "tolerationSeconds": super::TOLERATED_SECONDS}]);
+    let pod = json!({"terminationGracePeriodSeconds": 2, "tolerations": impatient, "containers": ledger_containers(1),
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": LEDGER}}]});
+    let spec = json!({"replicas": 1, "strategy": {"type": "Recreate"}, "selector": {"matchLabels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": pod}});
+    object(Kind::Deployment, LEDGER, json!({"spec": spec}))
+}
+
+fn ledger_containers(version: u64) -> Value {
+    json!([{"name": "main", "image": format!("ledger:v{version}"),
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}]}])
+}
+
+/// A rollout of the ledger, by either strategy that has no surge, or the deletion of its pod.
+fn disturb_ledger(rng: &mut Rng, objects: &Objects) -> Call {
+    let strategy = match (rng.below(3), objects.pods_of(LEDGER).next()) {
+        (0, Some(pod)) => return delete(pod.key().clone()),
+        (1, _) => {
+            json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}})
+        }
+        _ => json!({"type": "Recreate", "rollingUpdate": null}),
+    };
+    let template = json!({"spec": {"containers": ledger_containers(rng.between(1, 2))}});
+    patch(
+        Kind::Deployment,
+        LEDGER,
+        &json!({"strategy": strategy, "template": template}),
+    )
+}
+
 /// A failed index is not tried again: the back-off would outlast the time for healing.
 fn job(completions: u32) -> Value {
     let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 2,
@@ -101,15 +137,22 @@ pub(crate) fn beginning() -> Vec<Call> {
         large(BULK, "", BULK_MIN + 1),
         object(Kind::PodDisruptionBudget, BULK, json!({"spec": budget})),
         database(),
+        ledger(),
+        object(
+            Kind::PersistentVolumeClaim,
+            LEDGER,
+            json!({"spec": claim("network")}),
+        ),
         object(Kind::StorageClass, "network", network),
         object(Kind::PriorityClass, URGENT, json!({"value": 100})),
     ]
 }
 
-/// What lets the cluster come to rest: no more Jobs by the clock, and room for every pod.
+/// What lets the cluster come to rest: no more Jobs by the clock, and room for every pod. The ledger would wait
+/// for a node that stays dead.
 pub(crate) fn ending() -> Vec<Call> {
-    let emptied =
-        [BULK, URGENT, RIVAL].map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));
+    let emptied = [BULK, URGENT, RIVAL, LEDGER]
+        .map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));
     let suspended = patch(Kind::CronJob, "minutely", &json!({"suspend": true}));
     emptied.into_iter().chain([suspended]).collect()
 }
@@ -121,7 +164,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
         format!("claim-{}", rng.index(CLAIMS)),
         format!("volume-{}", rng.index(VOLUMES)),
     );
-    match rng.below(32) {
+    match rng.below(34) {
         0 => patch(Kind::StatefulSet, DATABASE, &replicas(rng.between(1, 4))),
         1 => {
             let containers =
@@ -148,6 +191,7 @@ pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
             object(Kind::PersistentVolume, &volume, json!({"spec": spec}))
         }
         18 => delete(Key::cluster(Kind::PersistentVolume, &volume)),
+        19 | 20 => disturb_ledger(rng, objects),
         _ => {
             let pods: Vec<_> = objects.pods_of(BULK).map(|pod| pod.key().clone()).collect();
             Call::Evict(

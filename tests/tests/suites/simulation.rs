@@ -86,6 +86,7 @@ fn workloads_must_keep_their_promises() {
         ("ForgetSchedule", "loss", "a CronJob never runs twice"),
         ("ForgetOrder", "loss", "pods come upwards"),
         ("ForgetClaims", "loss", "a claim is never bound twice"),
+        ("ShareClaims", "crash", "never has two writers"),
         ("PreemptEquals", "loss", "preemption never takes an equal"),
     ] {
         is_noticed(

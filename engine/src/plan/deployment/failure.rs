@@ -1,30 +1,41 @@
-//! The condition `ReplicaFailure` of a Deployment: what the first of its sets says whose pods cannot
-//! be made.
+//! The conditions `ReplicaFailure` and `ReplacementWaiting` of a Deployment: why its sets make no pods.
 
 use super::rollout::Rollout;
 use crate::plan::condition::{self, Condition, REPLICA_FAILURE};
+use crate::plan::exclusive::REPLACEMENT_WAITING;
 use skiff_api::Millis;
 
-/// Copies it from the sets' status, or takes it away.
 pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
+    copy(rollout, REPLICA_FAILURE, now);
+    let size = rollout.new.as_ref().map_or(0, |new| new.size.replicas);
+    let old = rollout.old.iter().filter(|set| set.size.writers > 0);
+    let pods = old.flat_map(|set| set.pods(rollout.state));
+    let wait = rollout.exclusive.wait(pods);
+    match wait.filter(|_| size < rollout.bounds.replicas) {
+        Some(wait) => condition::set(&mut rollout.draft.value["status"], &wait.condition(), now),
+        None => copy(rollout, REPLACEMENT_WAITING, now),
+    }
+}
+
+/// Copies a condition from the sets' status, or takes it away.
+fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
     let sets = rollout.new.iter().chain(&rollout.old);
-    let mut failures =
-        sets.filter_map(|set| condition::find(&set.draft.value["status"], REPLICA_FAILURE));
+    let mut failures = sets.filter_map(|set| condition::find(&set.draft.value["status"], kind));
     let failure = failures.next().cloned();
     let status = &mut rollout.draft.value["status"];
     let Some(failure) = failure else {
-        condition::remove(status, REPLICA_FAILURE);
+        condition::remove(status, kind);
         return;
     };
     let text = |field: &str| failure[field].as_str().unwrap_or("");
     let condition = Condition {
-        kind: REPLICA_FAILURE,
+        kind,
         status: text("status"),
         reason: text("reason"),
         message: text("message"),
     };
     condition::set(status, &condition, now);
-    if let Some(copy) = condition::find_mut(status, REPLICA_FAILURE) {
+    if let Some(copy) = condition::find_mut(status, kind) {
         copy["lastTransitionTime"] = failure["lastTransitionTime"].clone();
         copy["lastUpdateTime"] = failure["lastTransitionTime"].clone();
     }

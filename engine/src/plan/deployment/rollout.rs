@@ -9,6 +9,7 @@ use super::sizes::{self, Size};
 use super::{SOURCE, progress, selector};
 use crate::draft::Draft;
 use crate::event::{Note, Severity};
+use crate::plan::exclusive::Exclusive;
 use crate::plan::workload::template::{self, HASH_LABEL};
 use crate::plan::{Plan, claim};
 use crate::stamp::Stamper;
@@ -35,13 +36,35 @@ impl Set {
                 .unwrap_or(0),
             desired: note(DESIRED),
             most: note(MOST),
-            steps: Vec::new(),
+            ..Size::default()
         };
         Self {
             size,
             draft,
             object: Some(object.clone()),
         }
+    }
+
+    /// Its pods, terminating ones included.
+    pub(super) fn pods<'a>(&self, state: &'a State) -> Vec<&'a Object> {
+        let owners = self.object.iter();
+        owners
+            .flat_map(|set| state.owned_by(&set.meta().uid))
+            .collect()
+    }
+
+    /// How many of its pods may be writing the data, or be about to.
+    fn writers(&self, state: &State, exclusive: &Exclusive) -> i64 {
+        let value = &self.draft.value;
+        let mut shared = exclusive.shared_with(&value["spec"]["template"]);
+        if shared.next().is_none() {
+            return 0;
+        }
+        let pods = self.pods(state).into_iter();
+        let writers: i64 = pods.map(|pod| i64::from(exclusive.is_held_by(pod))).sum();
+        // Until its controller has seen the scale-down, it may be creating a pod.
+        let is_unseen = value["metadata"]["generation"] != value["status"]["observedGeneration"];
+        writers.max(self.size.replicas).max(i64::from(is_unseen))
     }
 
     /// A count of its status.
@@ -56,6 +79,8 @@ pub(super) struct Rollout<'a> {
     pub(super) deployment: &'a Object,
     pub(super) draft: Draft,
     pub(super) bounds: Bounds,
+    /// What the pods of the current template must not share with those that they replace.
+    pub(super) exclusive: Exclusive,
     /// The set of the current template, if it is there.
     pub(super) new: Option<Set>,
     /// The other sets, by age.
@@ -79,11 +104,16 @@ impl<'a> Rollout<'a> {
             .position(|set| template::same(&set.draft.value["spec"]["template"], wanted))
             .map(|at| old.remove(at));
         let bounds = Bounds::read(&draft.value["spec"]);
+        let exclusive = Exclusive::of(state, &deployment.key().namespace, wanted);
+        for set in &mut old {
+            set.size.writers = set.writers(state, &exclusive);
+        }
         Some(Self {
             state,
             deployment,
             draft,
             bounds,
+            exclusive,
             new,
             old,
         })
@@ -245,12 +275,9 @@ fn parts<'s>(
 
 /// Whether a set still has a pod that may be running, one on its way out included.
 fn still_runs(state: &State, set: &Set) -> bool {
-    let pods = set
-        .object
-        .as_ref()
-        .map(|object| state.owned_by(&object.meta().uid));
     set.count("replicas") > 0
-        || pods.into_iter().flatten().any(|pod| {
+        || set.size.writers > 0
+        || set.pods(state).into_iter().any(|pod| {
             let phase = pod.pod().map(|view| view.phase);
             phase.is_some_and(|phase: Phase| !phase.is_terminal())
         })

@@ -19,6 +19,8 @@ pub(super) struct Size {
     pub(super) replicas: i64,
     /// `status.availableReplicas`; may be of a moment when the set was larger.
     pub(super) available: i64,
+    /// How many of its pods may be writing exclusive data of the new template, terminating ones included.
+    pub(super) writers: i64,
     /// The Deployment's `replicas` when the set was last sized, if that was noted.
     pub(super) desired: Option<i64>,
     /// The Deployment's most pods when the set was last sized, if that was noted.
@@ -58,7 +60,8 @@ fn total(new: &Size, old: &[&mut Size]) -> i64 {
 
 /// How large the new set may be made at once.
 pub(super) fn grown(bounds: &Bounds, new: &Size, old: &[&mut Size]) -> i64 {
-    let room = bounds.most() - total(new, old);
+    let taken: i64 = old.iter().map(|size| size.replicas.max(size.writers)).sum();
+    let room = bounds.most() - new.replicas - taken;
     if room <= 0 {
         return new.replicas;
     }

@@ -11,29 +11,25 @@ use super::tally::{Tally, containers};
 use super::{INDEX, TRACKING, number};
 use crate::Draft;
 use crate::plan::fencing::is_fenced;
-use crate::plan::workload::{Workload, is_deleted, is_ready, may_run};
+use crate::plan::workload::{Workload, is_deleted, is_lost, is_ready, may_run};
 
 /// The wait after a first failure. It doubles with each further one, as in Kubernetes.
 const BACK_OFF: Duration = Duration::from_secs(10);
 const BACK_OFF_MAX: Duration = Duration::from_secs(600);
 
-pub(super) fn is_lost(pod: &Object) -> bool {
-    pod.pod().is_some_and(|view| view.lost)
-}
-
 /// Whether a pod has to end before its successor starts.
-fn is_awaited(spec: &Value, pod: &Object) -> bool {
-    spec["podReplacementPolicy"] == "Failed" || is_fenced(pod)
+fn is_awaited(job: &Workload<'_>, pod: &Object) -> bool {
+    job.spec["podReplacementPolicy"] == "Failed" || is_fenced(pod) || job.exclusive.is_held_by(pod)
 }
 
 /// Whether it is too early to count a pod.
-pub(super) fn holds_place(spec: &Value, pod: &Object) -> bool {
-    may_run(pod) && (!is_deleted(pod) || is_awaited(spec, pod))
+pub(super) fn holds_place(job: &Workload<'_>, pod: &Object) -> bool {
+    may_run(pod) && (!is_deleted(pod) || is_awaited(job, pod))
 }
 
 /// Whether another pod does the work of this one, whose node is silent. Its deletion is no failure.
-pub(super) fn is_replaced(spec: &Value, pod: &Object) -> bool {
-    is_lost(pod) && !is_awaited(spec, pod)
+pub(super) fn is_replaced(job: &Workload<'_>, pod: &Object) -> bool {
+    is_lost(pod) && !is_awaited(job, pod)
 }
 
 /// How many pods should run now.
@@ -56,7 +52,13 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
     let spec = job.spec;
     let wanted = wanted(spec, tally.succeeded + tally.given_up.len());
     let mut active = pods.to_vec();
-    active.retain(|pod| holds_place(spec, pod) && !is_replaced(spec, pod));
+    active.retain(|pod| holds_place(job, pod) && !is_replaced(job, pod));
+    let working = active
+        .iter()
+        .filter(|pod| !is_deleted(pod) && !is_lost(pod));
+    if working.count() < wanted {
+        job.wait = job.exclusive.wait(active.iter().copied());
+    }
     active.sort_by_key(|pod| (is_deleted(pod), !is_ready(pod), pod.meta().created));
     let (mut taken, mut count) = (BTreeSet::new(), 0);
     for pod in active {

@@ -67,7 +67,7 @@ impl<'a> Tally<'a> {
     }
 
     /// Counts a pod that has ended or was deleted.
-    pub(super) fn count(&mut self, pod: &Object) {
+    pub(super) fn count(&mut self, job: &Workload<'_>, pod: &Object) {
         let index = self.open_index(pod);
         if self.is_indexed() && index.is_none() {
             return;
@@ -79,7 +79,7 @@ impl<'a> Tally<'a> {
                 self.completed.insert(index);
                 self.failures.remove(&index);
             }
-        } else if !run::is_replaced(self.spec, pod) {
+        } else if !run::is_replaced(job, pod) {
             self.fail(pod, index);
         }
     }

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Status, json};
 
-use super::{Workload, reload};
+use super::{Exclusive, Workload, reload};
 use crate::kinds::{self, limits};
 use crate::quota::Quotas;
 use crate::stamp::digest;
@@ -93,6 +93,7 @@ impl Workload<'_> {
                 .or(self.denial.map(str::to_owned));
             why.map_or(Ok(()), Err)?;
             kinds::complete_pod(state, namespace, pod);
+            Exclusive::annotate(state, namespace, &mut draft);
         } else {
             limits::admit_claim(state, namespace, &name, &draft.value)
                 .map_err(|status| status.message)?;

@@ -48,6 +48,7 @@ impl Model {
                 assert!(!inside, "{id} is removed under a running container");
                 self.sight.sandboxes.retain(|sandbox| sandbox.id != *id);
             }
+            Action::AwaitPredecessor(why) => panic!("a single pod waits: {why}"),
             Action::RemoveVolumes => assert!(!self.sight.all().any(is_running)),
             Action::ConfirmDeletion => {
                 assert!(self.sight.is_empty(), "confirmed while something is left");

@@ -13,7 +13,7 @@ fn size(name: String, age: i64, text: &str) -> Size {
         available: available.parse().unwrap(),
         desired: most,
         most,
-        steps: Vec::new(),
+        ..Size::default()
     }
 }
 

@@ -1,0 +1,55 @@
+//! Persistent data that a pod writes. Controllers and agents keep a replacement off the data of the pod that it
+//! replaces.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use crate::json::{at, flag, items, text};
+
+/// Annotation of a pod: the comma-separated names of the volumes that it must not share with its predecessor.
+/// Controllers set it unless the template does.
+pub const EXCLUSIVE_VOLUMES: &str = "skiff.io/exclusive-volumes";
+
+/// What a volume refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Data {
+    /// A PersistentVolumeClaim in the pod's namespace.
+    Claim(String),
+    /// A path on the pod's node.
+    HostPath(PathBuf),
+}
+
+impl std::fmt::Display for Data {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Claim(name) => write!(f, "claim {name}"),
+            Self::HostPath(path) => write!(f, "host path {}", path.display()),
+        }
+    }
+}
+
+/// The claims and host paths that a pod's `spec` mounts writable, each with its volume.
+pub fn written(spec: &Value) -> impl Iterator<Item = (&Value, Data)> {
+    items(spec, "/volumes").iter().filter_map(move |volume| {
+        let data = match at(volume, "/persistentVolumeClaim/claimName").as_str() {
+            Some(_) if flag(volume, "/persistentVolumeClaim/readOnly") => return None,
+            Some(claim) => Data::Claim(claim.to_owned()),
+            None => Data::HostPath(at(volume, "/hostPath/path").as_str()?.into()),
+        };
+        let containers = items(spec, "/initContainers").iter();
+        containers
+            .chain(items(spec, "/containers"))
+            .flat_map(|container| items(container, "/volumeMounts"))
+            .any(|mount| text(mount, "/name") == text(volume, "/name") && !flag(mount, "/readOnly"))
+            .then_some((volume, data))
+    })
+}
+
+/// Whether a value of [`EXCLUSIVE_VOLUMES`] names a volume.
+#[must_use]
+pub fn is_listed(list: &str, volume: &Value) -> bool {
+    list.split(',')
+        .any(|name| name.trim() == text(volume, "/name"))
+}

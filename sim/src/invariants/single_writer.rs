@@ -1,0 +1,25 @@
+//! The containers of a one-replica Deployment with a ReadWriteOnce claim, on all nodes at one instant.
+
+use skiff_node_agent::sight::is_running;
+
+use super::Judgement;
+use super::healed::NodeSeen;
+use crate::workload::stack::LEDGER;
+
+/// The sentence.
+pub const SENTENCE: &str = "a one-replica Deployment never has two writers on its claim";
+
+pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {
+    let mut writers = Vec::new();
+    for node in nodes {
+        let sights = node.sights.values();
+        for sight in sights.filter(|sight| sight.pod.name.starts_with(LEDGER)) {
+            let running = sight.all().filter(|container| is_running(container));
+            writers.extend(running.map(|_| format!("{} on {}", sight.pod.name, node.name)));
+        }
+    }
+    if writers.len() > 1 {
+        return Err(format!("{} run at once", writers.join(" and ")));
+    }
+    Ok(())
+}
