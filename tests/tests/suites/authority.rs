@@ -43,6 +43,11 @@ fn another_ca_stops_no_container() {
     let backup = back_up(&cluster);
     let told = restore(&mut cluster, &backup, &["--new-ca"]);
     assert!(told.contains("every agent needs a new token"), "{told}");
+    wait::until("the agent names the server", FOLLOWED_MAX, || {
+        let log = cluster.agent(&node).log();
+        let is_told = log.contains("has a different CA: it belongs to another cluster");
+        is_told.then_some(()).ok_or(log)
+    });
     cluster.agent(&node).kill();
     cluster.add_agent(&node);
     wait_for_agent(&cluster);
