@@ -7,7 +7,8 @@ mod snapshot;
 mod tests;
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -201,6 +202,10 @@ pub struct Node {
     pub pod_cidr: Option<Cidr>,
     /// How it takes packets for its pods: the annotations with this prefix, without it.
     pub annotations: Vec<(Arc<str>, Arc<str>)>,
+    /// The address of its network probe, while that should answer: the node announces one, is ready,
+    /// and its agent is not restarting.
+    #[serde(skip)]
+    pub probe: Option<Ipv4Addr>,
 }
 
 /// What annotations of nodes that are about the network begin with.
@@ -274,6 +279,14 @@ impl Catalog {
     /// All nodes, by name.
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<Node>> {
         self.nodes.values()
+    }
+
+    /// All nodes by name, starting after `name` and wrapping around.
+    pub fn nodes_after(&self, name: &Arc<str>) -> impl Iterator<Item = &Arc<Node>> {
+        let later = (Bound::Excluded(Arc::clone(name)), Bound::Unbounded);
+        let earlier = self.nodes.range::<_, Arc<str>>(..=Arc::clone(name));
+        let all = self.nodes.range::<_, Arc<str>>(later).chain(earlier);
+        all.map(|(_, node)| node)
     }
 
     /// A node.

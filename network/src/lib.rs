@@ -4,6 +4,7 @@
 //! | module | what |
 //! |---|---|
 //! | [`catalog`] | pure: services, their endpoints, nodes, as of one revision |
+//! | [`check`] | checks that pod traffic reaches other nodes and that DNS answers |
 //! | [`dns`] | names: the resolver of each node, and the process that it is |
 //! | [`follow`] | keeps a catalog by watching the servers |
 //! | [`routes`] | routes to other nodes' pods: pure plan and diff, and a doer by netlink |
@@ -13,6 +14,7 @@
 //! what was known last goes on being served.
 
 pub mod catalog;
+pub mod check;
 pub mod dns;
 pub mod follow;
 pub mod routes;

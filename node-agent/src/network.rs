@@ -7,6 +7,7 @@
 
 mod accept;
 mod bridge;
+mod check;
 mod firewall;
 pub(crate) mod forward;
 mod isolation;
@@ -18,12 +19,12 @@ mod sysctl;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use skiff_api::Revision;
-use skiff_client::Client;
+use skiff_client::{Client, Server};
 use skiff_network::Catalog;
 use skiff_network::routes::{self, Mac, Mode, Overlay, plan};
 use skiff_network::rules::follow_policies;
@@ -40,6 +41,8 @@ use crate::runtime::Runtime;
 pub(crate) struct Network {
     /// The servers.
     pub(crate) client: Client,
+    /// The servers that the agent is connected to.
+    pub(crate) connected: watch::Receiver<BTreeSet<Server>>,
     /// Where the bridge is made.
     pub(crate) runtime: Arc<dyn Runtime>,
     /// The node's name.
@@ -78,9 +81,21 @@ impl Network {
             let Enforcement { own, policies, .. } = &self.enforcement;
             let following = follow_policies(self.client.clone(), own.clone(), policies);
             let rules = rules::keep(&self, &settings);
-            tokio::join!(self.routes(&settings), rules, forward, following);
+            let checks = Box::pin(check::keep(&self, &settings));
+            tokio::join!(self.routes(&settings), rules, forward, following, checks);
         };
         tokio::join!(bridge::keep(&self), firewall::watch(&self), rest);
+    }
+
+    fn me(&self, address: IpAddr, settings: &Settings) -> plan::Me {
+        plan::Me {
+            name: Arc::clone(&self.node),
+            address,
+            mode: self.mode,
+            overlay: self.overlay,
+            pods: settings.pod_cidr,
+            services: settings.service_cidr,
+        }
     }
 
     async fn routes(&self, settings: &Settings) {
@@ -90,14 +105,7 @@ impl Network {
             return;
         };
         let keeper = routes::Keeper {
-            me: plan::Me {
-                name: Arc::clone(&self.node),
-                address,
-                mode: self.mode,
-                overlay: self.overlay,
-                pods: settings.pod_cidr,
-                services: settings.service_cidr,
-            },
+            me: self.me(address, settings),
         };
         let (told, mut seen) = watch::channel(routes::Seen::default());
         let tell = async {

@@ -4,8 +4,10 @@
 
 mod address;
 mod conditions;
+mod event;
 mod facts;
 mod gateway;
+mod network_check;
 mod object;
 #[cfg(test)]
 mod tests;
@@ -118,8 +120,28 @@ impl NodeKeeper {
             self.client
                 .patch::<Value>(&key, status, &patch, &options)
                 .await?;
+            self.report_network_check(&health, &found).await;
         }
         self.tell_of_gateway(&found).await
+    }
+
+    /// Creates an Event if the verdict of the network checks has changed. The condition is the record,
+    /// so a failed attempt is not repeated.
+    async fn report_network_check(&self, health: &Health, found: &Value) {
+        let Some((type_, reason, message)) = network_check::event(&health.network.verdict, found)
+        else {
+            return;
+        };
+        let (suffix, note) = (rand::random::<u64>(), (type_, reason, &*message));
+        let suffix = format!("{suffix:016x}");
+        let event = event::object(&self.facts.name, found, &suffix, note, wall_clock());
+        let options = WriteOptions::by(MANAGER);
+        let created = self
+            .client
+            .create::<Value>(Kind::Event, Some("default"), &event, &options);
+        if let Err(error) = created.await {
+            tracing::warn!(error = %Chain(&error), reason, "cannot create an Event");
+        }
     }
 
     /// Tells once that the node's gateway waits for an administrator's word.

@@ -31,6 +31,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
     ("hosts_docker::full", &[Docker26]),
     ("hosts_last_state", &[Nodes]),
+    ("hosts_network_check", &[Nodes]),
     ("hosts_single_writer", &[Nodes]),
     ("hosts_transfers", &[Nodes, S3]),
     ("identities", &[Docker]),

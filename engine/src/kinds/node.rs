@@ -121,8 +121,11 @@ fn status(node: &Value) -> String {
         None => "Unknown",
     };
     let cordoned = flag(node, "/spec/unschedulable");
+    let degraded = condition(node, "NetworkDegraded");
+    let degraded = degraded.is_some_and(|condition| text(condition, "/status") == "True");
     format!(
-        "{ready}{}",
+        "{ready}{}{}",
+        if degraded { ",NetworkDegraded" } else { "" },
         if cordoned { ",SchedulingDisabled" } else { "" }
     )
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{Node as WireNode, Service as WireService, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint as WireEndpoint, EndpointPort, EndpointSlice};
 use serde_json::Value;
-use skiff_api::{Kind, Revision, WireType};
+use skiff_api::{BACK_WITHIN, Kind, Revision, WireType};
 use skiff_client::Event;
 
 use super::{
     ANNOTATION_PREFIX, Catalog, Cidr, Endpoint, Node, Port, Protocol, Reach, Service, ServiceKey,
     Slice, SlicePort,
 };
+use crate::check;
 
 /// The label that names a slice's service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -209,10 +210,19 @@ fn node(wire: WireNode) -> Option<Node> {
         let name = name.strip_prefix(ANNOTATION_PREFIX)?;
         Some((name.into(), value.as_str().into()))
     });
+    let pod_cidr = wire.spec.and_then(|spec| spec.pod_cidr?.parse().ok());
+    let mut conditions = status.conditions.iter().flatten();
+    let has_probe = conditions.any(|one| one.type_ == "Ready" && one.status == "True")
+        && addresses.iter().any(|one| one.type_ == check::ADDRESS_TYPE)
+        && !annotations.contains_key(BACK_WITHIN);
     Some(Node {
         name: wire.metadata.name?.into(),
         address: internal.and_then(|address| address.address.parse().ok()),
-        pod_cidr: wire.spec.and_then(|spec| spec.pod_cidr?.parse().ok()),
+        pod_cidr,
+        // Derived from the range: a node must not direct other nodes' packets to any address it likes.
+        probe: pod_cidr
+            .and_then(check::probe_address)
+            .filter(|_| has_probe),
         annotations: ours.collect(),
     })
 }

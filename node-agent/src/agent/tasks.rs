@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::{sync::Arc, time::Duration};
 
 use skiff_api::Revision;
-use skiff_client::Client;
+use skiff_client::{Client, Server};
 use skiff_network::Catalog;
 use skiff_network::routes::Overlay;
 use tokio::sync::{Notify, Semaphore, watch};
@@ -81,7 +81,8 @@ impl Agent {
             view: shown.clone(),
         });
         let (engine, engine_state) = watch::channel(EngineState::None);
-        let (network, rules, isolation) = self.start_network(&wake);
+        let (connected, links) = watch::channel(BTreeSet::new());
+        let (network, rules, isolation) = self.start_network(&wake, links.clone());
         let applied = match self.gateway.clone() {
             Some(gateway) => self.both(rules, gateway),
             None => rules,
@@ -98,7 +99,6 @@ impl Agent {
         self.start_reconciler(hears, view, engine, stop);
         let (client, node) = (self.client.clone(), self.facts.name.clone());
         self.once_welcome(async move { desired::follow(client, &node, &told).await });
-        let (connected, links) = watch::channel(BTreeSet::new());
         let news = Arc::new(Notify::new());
         let tunnel = Arc::new(Tunnel {
             fence: Arc::clone(&self.fence),
@@ -144,6 +144,7 @@ impl Agent {
     fn start_network(
         &mut self,
         wake: &Arc<Notify>,
+        connected: watch::Receiver<BTreeSet<Server>>,
     ) -> (
         watch::Receiver<NetworkState>,
         watch::Receiver<Revision>,
@@ -154,6 +155,7 @@ impl Agent {
         let (applied, in_effect) = watch::channel(Revision(0));
         let task = Network {
             client: self.client.clone(),
+            connected,
             runtime: Arc::clone(&self.runtime),
             node: self.facts.name.as_str().into(),
             address: self.facts.ip,

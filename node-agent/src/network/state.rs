@@ -1,9 +1,11 @@
 //! How the node's network is: what pods wait for, and what the node's condition says.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use skiff_network::catalog::Cidr;
+use skiff_network::check::Verdict;
 use tokio::sync::watch;
 
 use crate::runtime::NodeNetwork;
@@ -33,6 +35,10 @@ pub struct NetworkState {
     pub network: Option<NodeNetwork>,
     /// What is not as it should be.
     pub troubles: BTreeMap<Part, Arc<str>>,
+    /// The address of the probe that other nodes' checks can reach.
+    pub probe: Option<Ipv4Addr>,
+    /// The result of this node's network checks.
+    pub verdict: Verdict,
 }
 
 impl NetworkState {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use skiff_api::Millis;
 
-use super::Pressure;
+use super::{Pressure, network_check};
 use crate::network::NetworkState;
 use crate::reconcile::EngineState;
 
@@ -21,7 +21,7 @@ pub struct Health {
 /// A condition as it should be.
 struct Wanted {
     type_: &'static str,
-    holds: bool,
+    status: &'static str,
     reason: &'static str,
     message: String,
 }
@@ -30,11 +30,11 @@ struct Wanted {
 pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<Value> {
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let mut changed = false;
-    for wanted in wanted(health) {
+    for wanted in wanted(health).into_iter().chain(checked(health)) {
         let old = all
             .iter_mut()
             .find(|condition| condition["type"] == wanted.type_);
-        let status = if wanted.holds { "True" } else { "False" };
+        let status = wanted.status;
         let since = match &old {
             Some(old) if old["status"] == status => old["lastTransitionTime"].clone(),
             Some(_) | None => json!(now.rfc3339()),
@@ -62,6 +62,16 @@ pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<
         }
     }
     changed.then_some(Value::Array(all))
+}
+
+fn checked(health: &Health) -> Option<Wanted> {
+    let (status, reason, message) = network_check::wanted(&health.network.verdict)?;
+    Some(Wanted {
+        type_: network_check::CONDITION,
+        status,
+        reason,
+        message,
+    })
 }
 
 fn wanted(health: &Health) -> [Wanted; 5] {
@@ -100,7 +110,7 @@ fn wanted(health: &Health) -> [Wanted; 5] {
     let (no_network, network_reason, network) = health.network.unavailable();
     let wanted = |type_, holds, reason, message| Wanted {
         type_,
-        holds,
+        status: if holds { "True" } else { "False" },
         reason,
         message,
     };

@@ -1,12 +1,11 @@
 //! A node's gateway that no administrator has approved: what it lacks, and which command helps. Pure.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::gateway::APPROVED;
 
 use super::Facts;
 use super::facts::GATEWAY;
-use crate::servers::MANAGER;
 
 /// What to tell, if the node runs a gateway and its object, as found, does not approve it.
 pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
@@ -25,25 +24,6 @@ pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
 
 /// The same as an event about the node. Its name is always the same, so there is one of it.
 pub(super) fn event(facts: &Facts, found: &Value, message: &str, now: Millis) -> Value {
-    let (node, at) = (&facts.name, now.rfc3339());
-    json!({
-        "apiVersion": "v1",
-        "kind": "Event",
-        "metadata": {"name": format!("{node}.gateway-not-approved"), "namespace": "default"},
-        "involvedObject": {
-            "apiVersion": "v1",
-            "kind": "Node",
-            "name": node,
-            "uid": found.pointer("/metadata/uid"),
-        },
-        "type": "Warning",
-        "reason": "GatewayNotApproved",
-        "message": message,
-        "source": {"component": MANAGER, "host": node},
-        "reportingComponent": MANAGER,
-        "reportingInstance": node,
-        "firstTimestamp": at,
-        "lastTimestamp": at,
-        "count": 1,
-    })
+    let note = ("Warning", "GatewayNotApproved", message);
+    super::event::object(&facts.name, found, "gateway-not-approved", note, now)
 }

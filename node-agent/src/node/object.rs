@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 use skiff_api::{BACK_WITHIN, Millis, quantity};
+use skiff_network::check;
 
 use super::Facts;
 use super::conditions::{Health, conditions};
@@ -69,7 +70,7 @@ pub fn status(facts: &Facts, health: &Health, found: &Value, now: Millis) -> Opt
     let mut wanted = Map::new();
     wanted.insert("capacity".into(), with_gone("capacity"));
     wanted.insert("allocatable".into(), with_gone("allocatable"));
-    wanted.insert("addresses".into(), addresses(facts));
+    wanted.insert("addresses".into(), addresses(facts, health));
     wanted.insert("nodeInfo".into(), node_info(facts));
     wanted.insert(
         "daemonEndpoints".into(),
@@ -102,12 +103,14 @@ fn kibibytes(bytes: i64) -> String {
     format!("{}Ki", bytes / 1024)
 }
 
-fn addresses(facts: &Facts) -> Value {
+fn addresses(facts: &Facts, health: &Health) -> Value {
     let ip = facts
         .ip
         .map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));
     let hostname = json!({"type": "Hostname", "address": facts.name});
-    Value::Array(ip.into_iter().chain([hostname]).collect())
+    let probe = health.network.probe;
+    let probe = probe.map(|ip| json!({"type": check::ADDRESS_TYPE, "address": ip.to_string()}));
+    Value::Array(ip.into_iter().chain([hostname]).chain(probe).collect())
 }
 
 fn node_info(facts: &Facts) -> Value {

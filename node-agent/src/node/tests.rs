@@ -174,3 +174,36 @@ fn labels_of_others_stay() {
     let patch = changes(&facts(), &node).expect("the zone differs");
     assert_eq!(patch["metadata"]["labels"], json!({"zone": "a"}));
 }
+
+#[test]
+fn the_network_verdict_is_written_and_announced_only_when_it_changes() {
+    use skiff_network::check::Verdict::{Failed, Passed, Pending, Unavailable};
+    let failed = |message: &str| Failed {
+        reason: "DNSBlocked",
+        message: message.to_owned(),
+    };
+    let steps = [
+        (Passed, Some("False"), None),
+        (Passed, None, None),
+        (failed("a"), Some("True"), Some("Warning")),
+        (failed("a"), None, None),
+        (Pending, None, None),
+        (failed("b"), Some("True"), Some("Warning")),
+        (Passed, Some("False"), Some("Normal")),
+        (Unavailable("not root".into()), Some("Unknown"), None),
+    ];
+    let (mut node, mut health) = (object(&facts()), health(Ok(())));
+    let first = status(&facts(), &health, &node, Millis(0)).expect("new");
+    merge(&mut node, &first);
+    for (verdict, written, announced) in steps {
+        let event = network_check::event(&verdict, &node);
+        assert_eq!(event.map(|(type_, ..)| type_), announced, "{verdict:?}");
+        health.network.verdict = verdict;
+        let patch = status(&facts(), &health, &node, Millis(0));
+        let condition = patch
+            .as_ref()
+            .map(|patch| &patch["status"]["conditions"][5]);
+        assert_eq!(condition.and_then(|one| one["status"].as_str()), written);
+        merge(&mut node, &patch.unwrap_or(json!({})));
+    }
+}

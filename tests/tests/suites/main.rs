@@ -21,6 +21,7 @@ mod gateway_agent;
 mod harness;
 mod hosts_docker;
 mod hosts_last_state;
+mod hosts_network_check;
 mod hosts_single_writer;
 mod hosts_transfers;
 mod identities;

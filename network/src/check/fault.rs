@@ -1,0 +1,154 @@
+//! From the replies of one round to a fault, and from a fault to its likely cause and remedy. Pure.
+
+use std::net::IpAddr;
+
+use super::{DnsReplies, PeerReplies};
+use crate::catalog::Cidr;
+use crate::routes::VXLAN_PORT;
+
+/// How packets get to a peer's pods.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// From bridge to bridge on this machine.
+    SameHost,
+    /// Unencapsulated, over a shared link.
+    Direct,
+    /// Through VXLAN.
+    Vxlan,
+}
+
+/// What is wrong between this node's pods and a peer's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PeerFault {
+    /// Nothing comes back through VXLAN.
+    VxlanBlocked,
+    /// Nothing comes back over the direct route.
+    Unreachable,
+    /// The peer's host answers, its pod network does not.
+    ForwardingBlocked,
+    /// The peer's host drops packets for its containers before it routes them.
+    ContainersBlocked,
+    /// Only small packets are answered.
+    LargePacketsDropped,
+}
+
+/// Why pods get no DNS answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DnsFault {
+    /// The server answers the host only.
+    Blocked,
+    /// The server answers nobody.
+    ServerDown,
+}
+
+/// The facts about this node that remedies name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Context {
+    /// The pod range of the whole cluster.
+    pub pods: Cidr,
+    /// The pod bridge.
+    pub bridge: String,
+    /// The MTU of pods.
+    pub mtu: u32,
+    /// The address of the DNS server.
+    pub dns: IpAddr,
+}
+
+/// The fault that a peer's replies show, if any.
+#[must_use]
+pub const fn diagnose_peer(replies: PeerReplies, route: Route) -> Option<PeerFault> {
+    if !replies.small && !replies.large {
+        return Some(match (replies.host, route) {
+            (true, _) | (false, Route::SameHost) => PeerFault::ForwardingBlocked,
+            (false, Route::Direct) => PeerFault::Unreachable,
+            (false, Route::Vxlan) => PeerFault::VxlanBlocked,
+        });
+    }
+    // A host may filter or rate-limit its ICMP errors: silence about pods counts only if it sent one.
+    if replies.host && !replies.pods {
+        return Some(PeerFault::ContainersBlocked);
+    }
+    if replies.large {
+        None
+    } else {
+        Some(PeerFault::LargePacketsDropped)
+    }
+}
+
+/// The fault that the DNS server's replies show, if any.
+#[must_use]
+pub const fn diagnose_dns(replies: DnsReplies) -> Option<DnsFault> {
+    match (replies.probe, replies.host) {
+        (true, _) => None,
+        (false, true) => Some(DnsFault::Blocked),
+        (false, false) => Some(DnsFault::ServerDown),
+    }
+}
+
+impl PeerFault {
+    pub(super) const fn reason(self) -> &'static str {
+        match self {
+            Self::VxlanBlocked => "VXLANBlocked",
+            Self::Unreachable => "PeerUnreachable",
+            Self::ForwardingBlocked => "ForwardingBlocked",
+            Self::ContainersBlocked => "ContainersBlocked",
+            Self::LargePacketsDropped => "LargePacketsDropped",
+        }
+    }
+
+    pub(super) fn message(self, peers: &str, context: &Context) -> String {
+        let Context { pods, mtu, .. } = context;
+        match self {
+            Self::VxlanBlocked => format!(
+                "Pods cannot reach pods on {peers}: nothing comes back through VXLAN. A firewall probably blocks \
+                 it. Allow {VXLAN_PORT}/udp between the nodes, on the hosts and at the provider, and allow \
+                 forwarding from and to {pods}."
+            ),
+            Self::Unreachable => format!(
+                "Pods cannot reach pods on {peers}: nothing comes back over the direct route. A firewall on or \
+                 between the nodes probably drops pod addresses. Allow forwarding from and to {pods} on both \
+                 nodes; if the provider drops such packets, start the agents with --network vxlan."
+            ),
+            Self::ForwardingBlocked => format!(
+                "Pods cannot reach pods on {peers}: the host answers, but its pod network does not. A FORWARD \
+                 rule there or on this node probably drops the packets. Find it with `nft list ruleset` or \
+                 `iptables -S`, and allow forwarding from and to {pods}."
+            ),
+            Self::ContainersBlocked => format!(
+                "Pods cannot reach pods on {peers}: packets for its containers are dropped before routing. \
+                 Docker 28 and later adds such rules (`iptables -t raw -S PREROUTING` there lists them). Drain \
+                 that node and restart its agent, which recreates the network without them, or set \
+                 allow-direct-routing in its /etc/docker/daemon.json."
+            ),
+            Self::LargePacketsDropped => format!(
+                "Packets of {mtu} bytes between pods here and on {peers} are lost, while small ones pass. The \
+                 path's MTU is probably smaller than that of the nodes' interfaces. Set these to the path's MTU \
+                 (`ip link set DEVICE mtu SIZE`), then drain each node and restart its agent."
+            ),
+        }
+    }
+}
+
+impl DnsFault {
+    pub(super) const fn reason(self) -> &'static str {
+        match self {
+            Self::Blocked => "DNSBlocked",
+            Self::ServerDown => "DNSServerDown",
+        }
+    }
+
+    pub(super) fn message(self, context: &Context) -> String {
+        let Context { bridge, dns, .. } = context;
+        match self {
+            Self::Blocked => format!(
+                "Pods get no DNS answers from {dns}, but the host does. An INPUT rule on this node probably \
+                 drops their queries. Allow port 53, UDP and TCP, on the interface {bridge} in the firewall that \
+                 `nft list ruleset` shows."
+            ),
+            Self::ServerDown => format!(
+                "The DNS server at {dns} answers neither pods nor the host. Another program may hold port 53 \
+                 (`ss -ulpn sport = :53`): stop it or bind it to its own address. The agent's log has the error."
+            ),
+        }
+    }
+}

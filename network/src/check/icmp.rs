@@ -1,0 +1,51 @@
+//! ICMP echo requests, and the two kinds of replies that the checks expect (RFC 792). Pure.
+
+const ECHO_REPLY: u8 = 0;
+const ECHO_REQUEST: u8 = 8;
+const TIME_EXCEEDED: u8 = 11;
+
+/// An IPv4 header without options, in bytes.
+const IP_HEADER: usize = 20;
+const ICMP_HEADER: usize = 8;
+
+/// A reply to an echo request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Reply {
+    pub(super) id: u16,
+    pub(super) sequence: u16,
+    /// A router reports that the TTL expired; otherwise the destination has answered.
+    pub(super) expired: bool,
+}
+
+/// An echo request that makes an IP packet of `size` bytes.
+pub(super) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
+    let kind = u16::from_be_bytes([ECHO_REQUEST, 0]);
+    // The payload is zeros, which add nothing to the one's complement sum.
+    let sum = [id, sequence].into_iter().fold(kind, |sum, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    });
+    let mut packet = [kind, !sum, id, sequence].map(u16::to_be_bytes).concat();
+    packet.resize(size.saturating_sub(IP_HEADER).max(ICMP_HEADER), 0);
+    packet
+}
+
+/// Parses an IP packet from a raw ICMP socket; its end may be cut off.
+pub(super) fn reply(packet: &[u8]) -> Option<Reply> {
+    let icmp = payload(packet)?;
+    let (echo, expired) = match icmp {
+        [ECHO_REPLY, 0, ..] => (icmp, false),
+        [TIME_EXCEEDED, 0, ..] => (payload(icmp.get(ICMP_HEADER..)?)?, true),
+        _ => return None,
+    };
+    let [.., a, b, c, d] = *echo.first_chunk::<ICMP_HEADER>()?;
+    Some(Reply {
+        id: u16::from_be_bytes([a, b]),
+        sequence: u16::from_be_bytes([c, d]),
+        expired,
+    })
+}
+
+fn payload(packet: &[u8]) -> Option<&[u8]> {
+    packet.get(usize::from(packet.first()? & 0x0f) * 4..)
+}

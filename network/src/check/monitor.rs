@@ -1,0 +1,174 @@
+//! Chooses the peers of each round, and decides when faults are reported and cleared. Pure.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+use super::{Context, DnsFault, PeerFault, Target, Verdict};
+use crate::catalog::{Catalog, Node};
+
+/// Peers that take their turn in one round. With the next bound, this caps a node's cost.
+const ROTATING_MAX: usize = 8;
+
+/// Failing peers that are remembered and checked in every round.
+const FAILING_MAX: usize = 8;
+
+/// Failed rounds in a row before a fault is reported. They outlast the time that the servers need to
+/// notice a dead node, and the time that an agent needs to repair its routes and rules.
+const ROUNDS_TO_REPORT: u32 = 4;
+
+/// Good rounds in a row before a fault is cleared.
+const ROUNDS_TO_CLEAR: u32 = 3;
+
+/// Peers that a message names for one fault.
+const NAMED_MAX: usize = 3;
+
+/// The recent results of one check.
+#[derive(Clone, Copy, Debug)]
+struct History<F> {
+    reported: Option<F>,
+    last: Option<F>,
+    /// Rounds in a row with the result `last`.
+    same: u32,
+    /// Rounds in a row with any fault.
+    failed: u32,
+}
+
+impl<F: Copy + PartialEq> History<F> {
+    const NEW: Self = Self {
+        reported: None,
+        last: None,
+        same: 0,
+        failed: 0,
+    };
+
+    fn record(&mut self, fault: Option<F>) {
+        let count = |goes_on: bool, rounds: u32| if goes_on { rounds } else { 0 };
+        self.same = count(fault == self.last, self.same).saturating_add(1);
+        self.failed = count(fault.is_some(), self.failed.saturating_add(1));
+        self.last = fault;
+        let is_settled = match (fault, self.reported) {
+            (None, _) => self.same >= ROUNDS_TO_CLEAR,
+            (Some(_), None) => self.failed >= ROUNDS_TO_REPORT,
+            (Some(_), Some(_)) => self.same >= ROUNDS_TO_REPORT,
+        };
+        if is_settled {
+            self.reported = fault;
+        }
+    }
+
+    const fn is_good(&self) -> bool {
+        self.reported.is_none() && self.last.is_none()
+    }
+}
+
+/// What a node remembers between rounds.
+#[derive(Clone, Debug)]
+pub struct Monitor {
+    node: Arc<str>,
+    /// The peer whose turn it was last. It starts at this node, which spreads the nodes over their peers.
+    cursor: Arc<str>,
+    failing: BTreeMap<Arc<str>, History<PeerFault>>,
+    dns: History<DnsFault>,
+    /// Whether any round has passed. Before that, a restarted agent must not clear a reported fault.
+    has_passed: bool,
+}
+
+impl Monitor {
+    /// The monitor of a node, before its first round.
+    #[must_use]
+    pub fn new(node: Arc<str>) -> Self {
+        Self {
+            cursor: Arc::clone(&node),
+            node,
+            failing: BTreeMap::new(),
+            dns: History::NEW,
+            has_passed: false,
+        }
+    }
+
+    /// The peers of the next round: the failing ones, and the next few by name.
+    pub fn targets(&mut self, catalog: &Catalog) -> Vec<Target> {
+        let own = catalog.node(&self.node).and_then(|node| node.address);
+        let failing = self.failing.keys().filter_map(|name| catalog.node(name));
+        let rotating = catalog
+            .nodes_after(&self.cursor)
+            .filter(|node| node.name != self.node && !self.failing.contains_key(&node.name))
+            .filter_map(|node| target(catalog, node, own));
+        let mut targets: Vec<Target> = rotating.take(ROTATING_MAX).collect();
+        if let Some(last) = targets.last() {
+            self.cursor = Arc::clone(&last.node);
+        }
+        targets.extend(failing.filter_map(|node| target(catalog, node, own)));
+        targets
+    }
+
+    /// Takes in the faults of a round. A failing peer that was not checked, because it is down or gone,
+    /// counts as good: its own `Ready` condition reports that.
+    pub fn record(&mut self, peers: &BTreeMap<Arc<str>, PeerFault>, dns: Option<DnsFault>) {
+        for name in peers.keys() {
+            if self.failing.len() < FAILING_MAX {
+                self.failing.entry(Arc::clone(name)).or_insert(History::NEW);
+            }
+        }
+        self.failing.retain(|name, history| {
+            history.record(peers.get(name).copied());
+            !history.is_good()
+        });
+        self.dns.record(dns);
+        self.has_passed |= peers.is_empty() && dns.is_none();
+    }
+
+    /// The verdict so far. It holds no counts or times, so it changes only when a fault does.
+    #[must_use]
+    pub fn verdict(&self, context: &Context) -> Verdict {
+        let mut by_fault: BTreeMap<PeerFault, Vec<&str>> = BTreeMap::new();
+        for (name, history) in &self.failing {
+            if let Some(fault) = history.reported {
+                by_fault.entry(fault).or_default().push(name);
+            }
+        }
+        let peers = by_fault
+            .iter()
+            .map(|(fault, peers)| (fault.reason(), fault.message(&names(peers), context)));
+        let dns = self.dns.reported;
+        let dns = dns.map(|fault| (fault.reason(), fault.message(context)));
+        let (reasons, messages): (Vec<_>, Vec<_>) = peers.chain(dns).unzip();
+        match reasons.first() {
+            Some(reason) => Verdict::Failed {
+                reason,
+                message: messages.join(" "),
+            },
+            None if self.has_passed => Verdict::Passed,
+            None => Verdict::Pending,
+        }
+    }
+}
+
+/// How to check a node; none unless its probe should answer.
+fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target> {
+    let (probe, range) = (node.probe?, node.pod_cidr?);
+    let IpAddr::V4(gateway) = range.gateway() else {
+        return None;
+    };
+    // Docker assigns the lowest free address, so the first one is nearly always in use.
+    let [first, second] = [1, 2].map(|n| Ipv4Addr::from_bits(gateway.to_bits() + n));
+    let mut endpoints = catalog.slices().flat_map(|slice| &slice.endpoints);
+    let served = endpoints.find_map(|endpoint| match endpoint.address {
+        IpAddr::V4(pod) if pod > first && pod < probe => Some(pod),
+        IpAddr::V4(_) | IpAddr::V6(_) => None,
+    });
+    Some(Target {
+        node: Arc::clone(&node.name),
+        probe,
+        pods: [first, served.unwrap_or(second)],
+        same_host: node.address? == own?,
+    })
+}
+
+fn names(peers: &[&str]) -> String {
+    match peers.split_at_checked(NAMED_MAX) {
+        Some((named, [_, ..])) => format!("{} and other nodes", named.join(", ")),
+        Some(_) | None => peers.join(", "),
+    }
+}

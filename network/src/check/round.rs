@@ -1,0 +1,171 @@
+//! One round of checks: sends the packets from the probe and collects the replies. Decides nothing.
+//!
+//! Replies are read after each wait, never under a timeout, so a stalled agent loses none.
+
+use std::io;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+use hickory_proto::op::{Message, MessageType, OpCode, Query};
+use hickory_proto::rr::{Name, RecordType};
+
+use super::{DnsReplies, PeerReplies, Probe, Target, icmp};
+
+/// How often an unanswered packet is sent. The first large one may only discover the path's MTU.
+const ATTEMPTS: usize = 3;
+
+/// The sockets are read this often, and this many times, after each attempt.
+const POLL: Duration = Duration::from_millis(100);
+const POLLS: usize = 10;
+
+/// Packets read from a socket at a time: any pod can send some to the probe.
+const READS_MAX: usize = 1024;
+
+/// The size of a small ping, in bytes, and the TTL of one that is to arrive: the defaults of `ping`.
+const SMALL: usize = 84;
+const TTL: u32 = 64;
+
+const DNS_PORT: u16 = 53;
+
+struct Ping {
+    to: Ipv4Addr,
+    size: usize,
+    ttl: u32,
+    answered: bool,
+}
+
+/// The pings to one target. Its host rate-limits ICMP errors, so the one that shows whether it sends
+/// them goes last.
+fn pings(target: &Target, mtu: usize) -> [Ping; 5] {
+    let hops = if target.same_host { 1 } else { 2 };
+    let [first, second] = target.pods;
+    let all = [
+        (target.probe, SMALL, TTL),
+        (target.probe, mtu, TTL),
+        (first, SMALL, hops),
+        (second, SMALL, hops),
+        (target.probe, SMALL, hops),
+    ];
+    all.map(|(to, size, ttl)| Ping {
+        to,
+        size,
+        ttl,
+        answered: false,
+    })
+}
+
+impl Probe {
+    /// Checks the targets and the DNS server. Takes at most three seconds.
+    ///
+    /// # Errors
+    /// A socket cannot be set up. A packet that cannot be sent counts as lost.
+    pub async fn round(
+        &self,
+        targets: &[Target],
+        domain: &str,
+    ) -> io::Result<(Vec<PeerReplies>, DnsReplies)> {
+        // Firewalls accept established flows, so each round has a new ICMP id and a new source port.
+        let id = rand::random();
+        rustix::net::connect_unspec(&self.dns)?;
+        self.dns.connect((self.context.dns, DNS_PORT))?;
+        let query = query(id, domain)?;
+        let mtu = usize::try_from(self.context.mtu).map_err(io::Error::other)?;
+        let mut pings: Vec<_> = targets.iter().map(|one| pings(one, mtu)).collect();
+        let (mut dns, mut host) = (DnsReplies::default(), None);
+        // Other nodes' pings have piled up since the last round.
+        drain(&self.icmp, |_| {});
+        'attempts: for attempt in 0..ATTEMPTS {
+            self.send(id, pings.as_flattened())?;
+            if !dns.probe {
+                if attempt == 1 {
+                    host = Some(self.host_socket()?);
+                }
+                for socket in [&self.dns].into_iter().chain(&host) {
+                    note_loss(socket.send(&query));
+                }
+            }
+            for _ in 0..POLLS {
+                tokio::time::sleep(POLL).await;
+                self.receive(id, pings.as_flattened_mut());
+                dns.host |= host.as_ref().is_some_and(|host| is_answered(host, id));
+                dns.probe |= is_answered(&self.dns, id);
+                if dns.probe && pings.as_flattened().iter().all(|ping| ping.answered) {
+                    break 'attempts;
+                }
+            }
+        }
+        let peers = pings.iter().map(|pings| {
+            let [small, large, first, second, host] = pings.each_ref().map(|ping| ping.answered);
+            PeerReplies {
+                small,
+                large,
+                host,
+                pods: first && second,
+            }
+        });
+        Ok((peers.collect(), dns))
+    }
+
+    fn send(&self, id: u16, pings: &[Ping]) -> io::Result<()> {
+        for (sequence, ping) in (0..).zip(pings).filter(|(_, ping)| !ping.answered) {
+            self.icmp.set_ttl(ping.ttl)?;
+            let request = icmp::request(id, sequence, ping.size);
+            note_loss(self.icmp.send_to(&request, (ping.to, 0)));
+        }
+        Ok(())
+    }
+
+    fn receive(&self, id: u16, pings: &mut [Ping]) {
+        drain(&self.icmp, |packet| {
+            if let Some(reply) = icmp::reply(packet).filter(|reply| reply.id == id)
+                && let Some(ping) = pings.get_mut(usize::from(reply.sequence))
+            {
+                ping.answered |= reply.expired == (ping.ttl != TTL);
+            }
+        });
+    }
+
+    /// A socket to the DNS server in the host's own namespace.
+    fn host_socket(&self) -> io::Result<UdpSocket> {
+        let socket = UdpSocket::bind((self.context.dns, 0))?;
+        socket.set_nonblocking(true)?;
+        socket.connect((self.context.dns, DNS_PORT))?;
+        Ok(socket)
+    }
+}
+
+/// A query that the node's DNS server answers without an upstream server.
+fn query(id: u16, domain: &str) -> io::Result<Vec<u8>> {
+    let name = Name::from_ascii(format!("dns-version.{domain}")).map_err(io::Error::other)?;
+    let mut message = Message::new(id, MessageType::Query, OpCode::Query);
+    message.add_query(Query::query(name, RecordType::TXT));
+    message.to_vec().map_err(io::Error::other)
+}
+
+fn is_answered(socket: &UdpSocket, id: u16) -> bool {
+    let mut answered = false;
+    drain(socket, |reply| {
+        answered |= reply.starts_with(&id.to_be_bytes());
+    });
+    answered
+}
+
+/// Hands over the start of each packet that is waiting.
+fn drain(socket: &UdpSocket, mut take: impl FnMut(&[u8])) {
+    // Two IP headers with options, and two ICMP headers.
+    let mut start = [0; 136];
+    for _ in 0..READS_MAX {
+        match socket.recv(&mut start) {
+            Ok(length) => take(start.get(..length).unwrap_or_default()),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+            // An ICMP error about an earlier packet; reading it has cleared it.
+            Err(_) => {}
+        }
+    }
+}
+
+fn note_loss(sent: io::Result<usize>) {
+    if let Err(error) = sent {
+        tracing::debug!(%error, "cannot send a network check packet");
+    }
+}

@@ -1,0 +1,163 @@
+//! Runs the network checks of `skiff_network::check` and publishes their verdict in the network state.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use skiff_network::Catalog;
+use skiff_network::check::{
+    Context, Monitor, PeerFault, PeerReplies, Probe, Route, Target, Verdict, diagnose_dns,
+    diagnose_peer, probe_address,
+};
+use skiff_network::routes::Kernel;
+use skiff_network::routes::plan::{Hop, plan};
+use skiff_network::rules::OwnPods;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{Network, Settings};
+use crate::chain::Chain;
+use crate::runtime::NodeNetwork;
+
+/// From the start of one round to the next. A fault is reported 15 to 19 seconds after it begins.
+const PERIOD: Duration = Duration::from_secs(4);
+
+/// The wait after the probe could not be created.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// The probe gives up its address when a pod gets one this close: Docker does not know that it is taken.
+const MARGIN: u32 = 8;
+
+/// Checks the network for as long as it is polled.
+pub(super) async fn keep(network: &Network, settings: &Settings) {
+    let mut state = network.state.subscribe();
+    let mut own = network.enforcement.own.clone();
+    loop {
+        let ready = state.wait_for(|state| state.network.is_some()).await;
+        let Some(made) = ready.ok().and_then(|state| state.network.clone()) else {
+            return;
+        };
+        let probe = probe_address(made.subnet);
+        let is_full = |pods: &OwnPods| {
+            let near = probe.map(|probe| probe.to_bits().saturating_sub(MARGIN));
+            let mut addresses = pods.values().map(|pod| pod.address);
+            addresses.any(|pod| made.subnet.contains(pod.into()) && Some(pod.to_bits()) >= near)
+        };
+        let was_full = is_full(&own.borrow());
+        let checks = async {
+            if was_full {
+                let why = format!("pods need all addresses of {}", made.subnet);
+                publish(network, None, Verdict::Unavailable(why));
+                std::future::pending::<()>().await;
+            }
+            run(network, settings, &made).await;
+        };
+        tokio::select! {
+            () = checks => {}
+            _ = state.wait_for(|state| state.network.as_ref() != Some(&made)) => {}
+            Ok(_) = own.wait_for(|pods| is_full(pods) != was_full) => {}
+        }
+        publish(network, None, Verdict::Pending);
+    }
+}
+
+/// Keeps a probe on one pod network and runs rounds with it.
+async fn run(network: &Network, settings: &Settings, made: &NodeNetwork) {
+    let context = Context {
+        pods: settings.pod_cidr,
+        bridge: made.bridge.clone(),
+        mtu: made.mtu,
+        dns: made.subnet.gateway(),
+    };
+    let mut monitor = Monitor::new(Arc::clone(&network.node));
+    loop {
+        let probe = match Probe::create(made.subnet, context.clone()).await {
+            Ok(probe) => probe,
+            Err(error) => {
+                let why = Chain(&error).to_string();
+                publish(network, None, Verdict::Unavailable(why));
+                sleep(RETRY).await;
+                continue;
+            }
+        };
+        let mut attached = true;
+        while attached {
+            let next = Instant::now() + PERIOD;
+            // Without a server, the catalog does not say which peers are down.
+            if !network.connected.borrow().is_empty() {
+                attached = round(network, settings, &probe, &mut monitor).await;
+                publish(network, Some(probe.address), monitor.verdict(&context));
+            }
+            sleep_until(next).await;
+        }
+    }
+}
+
+/// Runs one round. Returns whether the probe is still on the bridge.
+async fn round(
+    network: &Network,
+    settings: &Settings,
+    probe: &Probe,
+    monitor: &mut Monitor,
+) -> bool {
+    let catalog = Arc::clone(&network.catalog.borrow());
+    let targets = monitor.targets(&catalog);
+    let (peers, dns) = match probe.round(&targets, &settings.domain).await {
+        Ok(replies) => replies,
+        Err(error) => {
+            tracing::debug!(%error, "cannot run a round of network checks");
+            return probe.is_attached().await;
+        }
+    };
+    if !dns.probe && !probe.is_attached().await {
+        return false;
+    }
+    let faults = faults(network, settings, &catalog, targets.iter().zip(peers)).await;
+    monitor.record(&faults, diagnose_dns(dns));
+    true
+}
+
+/// The faults of a round. Peers without a route have none: `NetworkUnavailable` reports those.
+async fn faults(
+    network: &Network,
+    settings: &Settings,
+    catalog: &Catalog,
+    replies: impl Iterator<Item = (&Target, PeerReplies)>,
+) -> BTreeMap<Arc<str>, PeerFault> {
+    // The route only decides which fault it is, so a good round needs no route plan.
+    let failed = replies.filter(|(_, replies)| diagnose_peer(*replies, Route::Direct).is_some());
+    let failed: Vec<_> = failed.collect();
+    let Some(address) = network.address.filter(|_| !failed.is_empty()) else {
+        return BTreeMap::new();
+    };
+    let links = async { Kernel::open()?.links().await };
+    let links = links.await.unwrap_or_default();
+    let plan = plan(catalog, &network.me(address, settings), &links);
+    let fault = |(target, replies): (&Target, PeerReplies)| {
+        let route = match plan.routes.get(&catalog.node(&target.node)?.pod_cidr?) {
+            Some(Hop::Direct { .. }) => Route::Direct,
+            Some(Hop::Tunnel { .. }) => Route::Vxlan,
+            None if plan.unreachable.contains_key(&target.node) => return None,
+            None => Route::SameHost,
+        };
+        Some((Arc::clone(&target.node), diagnose_peer(replies, route)?))
+    };
+    failed.into_iter().filter_map(fault).collect()
+}
+
+fn publish(network: &Network, probe: Option<Ipv4Addr>, verdict: Verdict) {
+    network.state.send_if_modified(|state| {
+        let modified = (state.probe, &state.verdict) != (probe, &verdict);
+        match (&state.verdict, &verdict) {
+            (old, new) if old == new => {}
+            (_, Verdict::Failed { reason, message }) => tracing::warn!(reason, "{message}"),
+            (_, Verdict::Unavailable(why)) => tracing::info!(why, "network checks are off"),
+            (Verdict::Failed { .. }, Verdict::Passed) => {
+                tracing::info!("network checks pass again")
+            }
+            (_, Verdict::Passed | Verdict::Pending) => {}
+        }
+        (state.probe, state.verdict) = (probe, verdict);
+        modified
+    });
+}

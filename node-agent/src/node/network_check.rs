@@ -1,0 +1,43 @@
+//! The verdict of the network checks as a node condition, and its changes as Events. Pure.
+
+use serde_json::Value;
+use skiff_api::json::{condition, text};
+use skiff_network::check::Verdict;
+
+/// True while a check fails. It sets no taint: one firewall rule can fail the checks of every node.
+pub(super) const CONDITION: &str = "NetworkDegraded";
+
+const PASSED: &str = "NetworkChecksPassed";
+
+/// The longest message of an Event, in characters.
+const EVENT_MESSAGE_MAX: usize = 1024;
+
+/// The condition's status, reason and message; none leaves it as it is.
+pub(super) fn wanted(verdict: &Verdict) -> Option<(&'static str, &'static str, String)> {
+    match verdict {
+        Verdict::Pending => None,
+        Verdict::Unavailable(why) => Some(("Unknown", "NetworkChecksOff", why.clone())),
+        Verdict::Passed => Some(("False", PASSED, "no network check fails".to_owned())),
+        Verdict::Failed { reason, message } => Some(("True", reason, message.clone())),
+    }
+}
+
+/// The type, reason and message of the Event that is due when the verdict is written to the Node `found`.
+pub(super) fn event(
+    verdict: &Verdict,
+    found: &Value,
+) -> Option<(&'static str, &'static str, String)> {
+    let failed = condition(found, CONDITION).filter(|old| text(old, "/status") == "True");
+    match (verdict, failed) {
+        (Verdict::Failed { message, .. }, Some(old)) if text(old, "/message") == message => None,
+        (Verdict::Failed { reason, message }, _) => {
+            let message = message.chars().take(EVENT_MESSAGE_MAX).collect();
+            Some(("Warning", reason, message))
+        }
+        (Verdict::Passed, Some(old)) => {
+            let message = format!("{} has cleared.", text(old, "/reason"));
+            Some(("Normal", PASSED, message))
+        }
+        (Verdict::Passed, None) | (Verdict::Pending | Verdict::Unavailable(_), _) => None,
+    }
+}
