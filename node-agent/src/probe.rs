@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{Container, Probe};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use board::{Endings, Hooked, Hooks, Probes};
@@ -90,24 +91,26 @@ struct Prober {
     made: Instant,
     events: Events,
     board: Arc<Board>,
+    /// Notified when a container that was ready has to prove it again, at once.
+    recheck: Arc<Notify>,
 }
 
 impl Prober {
     /// Runs all probes of the container until it is dropped or condemned.
     async fn run(self, known: Verdict) {
-        self.board.set(&self.target.id, known.clone());
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
-            self.watch(Purpose::Startup, probe, &[]).await;
+            self.watch(Purpose::Startup, probe, &[], Tally::default())
+                .await;
         }
         let liveness = async {
             if let Some(probe) = &self.container.liveness_probe {
-                self.watch(Purpose::Liveness, probe, &[]).await;
+                self.watch(Purpose::Liveness, probe, &[], Tally::default())
+                    .await;
             }
         };
         let readiness = async {
             match &self.container.readiness_probe {
-                Some(probe) if known.ready => self.watch(Purpose::Readiness, probe, &[]).await,
-                Some(probe) => self.watch(Purpose::Readiness, probe, &FIRST_PAUSES).await,
+                Some(probe) => self.watch_readiness(probe, known.ready).await,
                 None => self
                     .board
                     .change(&self.target.id, |verdict| verdict.ready = true),
@@ -116,15 +119,33 @@ impl Prober {
         tokio::join!(liveness, readiness);
     }
 
+    /// Runs the readiness probe without end, and starts it over for each recheck.
+    async fn watch_readiness(&self, probe: &Probe, is_ready: bool) {
+        let mut pauses: &[Duration] = if is_ready { &[] } else { &FIRST_PAUSES };
+        let mut tally = Tally::default();
+        loop {
+            tokio::select! {
+                biased;
+                () = self.recheck.notified() => (pauses, tally) = (&FIRST_PAUSES, Tally::passing()),
+                () = self.watch(Purpose::Readiness, probe, pauses, tally) => return,
+            }
+        }
+    }
+
     /// Runs one probe; a startup probe until it has succeeded, the others without end. Until the first success,
     /// `pauses` take the place of the period.
-    async fn watch(&self, purpose: Purpose, probe: &Probe, mut pauses: &[Duration]) {
+    async fn watch(
+        &self,
+        purpose: Purpose,
+        probe: &Probe,
+        mut pauses: &[Duration],
+        mut tally: Tally,
+    ) {
         let plan = Plan::read(probe, &self.container);
         let age = self.age + self.made.elapsed();
         tokio::time::sleep(plan.initial_delay.saturating_sub(age)).await;
         let mut pace = tokio::time::interval(plan.period);
         pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut tally = Tally::default();
         loop {
             pace.tick().await;
             let result = plan.handler.run(&self.target, plan.timeout).await;

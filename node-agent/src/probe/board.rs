@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use skiff_api::Millis;
+use skiff_api::k8s_openapi::api::core::v1::PodCondition;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -51,6 +52,13 @@ impl Board {
         if *verdict != before {
             self.wake.notify_one();
         }
+    }
+
+    /// Returns whether the container was ready.
+    fn withdraw_readiness(&self, id: &ContainerId) -> bool {
+        let mut health = self.lock();
+        let verdict = health.verdicts.get_mut(id);
+        verdict.is_some_and(|verdict| std::mem::take(&mut verdict.ready))
     }
 
     fn end(&self, id: ContainerId) {
@@ -109,12 +117,20 @@ impl Drop for Hooked {
     }
 }
 
+/// The task that probes one container.
+struct Task {
+    _handle: AbortOnDropHandle<()>,
+    recheck: Arc<Notify>,
+    /// The last version of the pod that called for a recheck.
+    rechecked: Option<String>,
+}
+
 /// The probes of a node.
 pub struct Probes {
     runtime: Arc<dyn Runtime>,
     events: Events,
     board: Arc<Board>,
-    tasks: BTreeMap<ContainerId, AbortOnDropHandle<()>>,
+    tasks: BTreeMap<ContainerId, Task>,
 }
 
 impl Probes {
@@ -165,7 +181,7 @@ impl Probes {
 
     /// Begins probing what runs now, and ends probing what does not.
     pub fn sync(&mut self, desired: &Pods, sights: &Sights, node_ip: Option<IpAddr>, now: Millis) {
-        let mut running: BTreeMap<ContainerId, AbortOnDropHandle<()>> = BTreeMap::new();
+        let mut running = BTreeMap::new();
         let mut kept = BTreeSet::new();
         let hooked = self.board.lock().hooked.clone();
         for (uid, pod) in desired {
@@ -180,15 +196,21 @@ impl Probes {
                     continue;
                 };
                 kept.insert(container.id.clone());
-                // A pod that ends is left in peace; its readiness stays what it was.
+                // A terminating pod is not probed: it keeps its readiness, but does not get it back.
                 if pod.deletion.is_some() || hooked.contains(&container.id) {
+                    if part.has_readiness && is_doubted(pod) {
+                        self.board.withdraw_readiness(&container.id);
+                    }
                     continue;
                 }
                 let task = match self.tasks.remove(&container.id) {
                     Some(task) => Some(task),
                     None => self.begin(pod, part, (sight, container), (node_ip, started_at, now)),
                 };
-                if let Some(task) = task {
+                if let Some(mut task) = task {
+                    if part.has_readiness && is_doubted(pod) {
+                        self.recheck(&mut task, pod, &container.id);
+                    }
                     running.insert(container.id.clone(), task);
                 }
             }
@@ -201,13 +223,25 @@ impl Probes {
             .retain(|id, at| kept.contains(id) && at.elapsed() < LISTED_MAX);
     }
 
+    /// Makes a container pass its readiness probe again, once for each version of its pod.
+    fn recheck(&self, task: &mut Task, pod: &DesiredPod, id: &ContainerId) {
+        let version = pod.wire.metadata.resource_version.clone();
+        let version = Some(version.unwrap_or_default());
+        if task.rechecked != version {
+            task.rechecked = version;
+            if self.board.withdraw_readiness(id) {
+                task.recheck.notify_one();
+            }
+        }
+    }
+
     fn begin(
         &self,
         pod: &Arc<DesiredPod>,
         part: &Part,
         (sight, observed): (&Sight, &ObservedContainer),
         (node_ip, started_at, now): (Option<IpAddr>, Millis, Millis),
-    ) -> Option<AbortOnDropHandle<()>> {
+    ) -> Option<Task> {
         let container = pod.container(&part.name)?;
         if container.startup_probe.is_none()
             && container.liveness_probe.is_none()
@@ -232,11 +266,31 @@ impl Probes {
             made: Instant::now(),
             events: self.events.clone(),
             board: Arc::clone(&self.board),
+            recheck: Arc::default(),
         };
         let known = known(pod, part, &observed.id);
         self.board.set(&observed.id, known.clone());
-        Some(AbortOnDropHandle::new(tokio::spawn(prober.run(known))))
+        let mut task = Task {
+            recheck: Arc::clone(&prober.recheck),
+            rechecked: None,
+            _handle: AbortOnDropHandle::new(tokio::spawn(prober.run(known))),
+        };
+        // What an earlier agent found out keeps a pod in its services, but does not put it there.
+        if part.has_readiness && ready_condition(pod).is_none_or(|ready| ready.status != "True") {
+            self.recheck(&mut task, pod, &observed.id);
+        }
+        Some(task)
     }
+}
+
+fn ready_condition(pod: &DesiredPod) -> Option<&PodCondition> {
+    let conditions = pod.wire.status.as_ref()?.conditions.as_ref()?;
+    conditions.iter().find(|one| one.type_ == "Ready")
+}
+
+/// Whether the servers have taken the pod out of its services because they lost touch with this node.
+fn is_doubted(pod: &DesiredPod) -> bool {
+    ready_condition(pod).is_some_and(|ready| ready.reason.as_deref() == Some("NodeNotReady"))
 }
 
 /// Where a container's verdict begins: an agent that restarts does not make pods unready that the

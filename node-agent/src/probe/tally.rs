@@ -17,6 +17,15 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// For a probe that has been passing: one more success confirms it.
+    #[must_use]
+    pub const fn passing() -> Self {
+        Self {
+            last: Some(true),
+            in_a_row: u32::MAX,
+        }
+    }
+
     /// Counts a result. Says what the results in a row come to, from the moment that they are
     /// enough.
     #[must_use]

@@ -6,6 +6,7 @@ mod isolation;
 mod lifecycle;
 mod outage;
 mod predecessors;
+mod readiness;
 mod rig;
 
 use std::time::Duration;

@@ -95,7 +95,7 @@ impl FakeServers {
         });
     }
 
-    fn change(&self, name: &str, change: impl FnOnce(&mut Value)) -> Presence {
+    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut Value)) -> Presence {
         let mut pods = self.pods.lock().unwrap();
         let Some(pod) = pods.get_mut(name) else {
             return Presence::Gone;

@@ -1,0 +1,76 @@
+//! Readiness after an agent restart or a silence: only a new probe puts a pod back into its services.
+
+use super::*;
+
+fn answer(rig: &Rig, code: i64) {
+    let output = "".into();
+    rig.sim
+        .answer_exec("a", ExecOutcome::Exited { code, output });
+}
+
+fn is_ready(rig: &Rig) -> bool {
+    let pod = json!({"status": rig.status("web")});
+    skiff_api::json::condition(&pod, "Ready").is_some_and(|ready| ready["status"] == "True")
+}
+
+/// A ready pod whose probe is slow to change its verdict either way.
+async fn serving() -> Rig {
+    let rig = Rig::new(Images::All);
+    answer(&rig, 0);
+    let probe = json!({"exec": {"command": ["check"]}, "periodSeconds": 10,
+        "failureThreshold": 5, "successThreshold": 2});
+    let container = json!({"name": "a", "image": "shop:1", "readinessProbe": probe});
+    rig.apply(pod("web", json!([container])));
+    rig.until("the pod is ready", || is_ready(&rig)).await;
+    rig
+}
+
+/// Does what the leader does to the pods of a silent node.
+fn mark(rig: &Rig) {
+    rig.servers.change("web", |pod| {
+        pod["metadata"]["resourceVersion"] = "2".into();
+        let conditions = pod["status"]["conditions"].as_array_mut().unwrap();
+        let ready = conditions.iter_mut().find(|one| one["type"] == "Ready");
+        let ready = ready.unwrap();
+        (ready["status"], ready["reason"]) = ("False".into(), "NodeNotReady".into());
+    });
+}
+
+async fn stays(rig: &Rig, ready: bool, why: &str) {
+    for _ in 0..500 {
+        rig.after(Duration::from_millis(10)).await;
+        assert_eq!(is_ready(rig), ready, "{why}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_returns_to_its_services_only_by_a_new_probe() {
+    for (restarts, code) in [(true, 1), (false, 1), (true, 0), (false, 0)] {
+        let mut rig = serving().await;
+        if restarts {
+            rig.stop_agent();
+        }
+        answer(&rig, code);
+        mark(&rig);
+        if restarts {
+            rig.restart_agent();
+        }
+        if code == 0 {
+            rig.after(Duration::from_secs(1)).await;
+        }
+        stays(
+            &rig,
+            code == 0,
+            &format!("restart: {restarts}, probe: {code}"),
+        )
+        .await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_restart_takes_no_pod_out_of_its_services() {
+    let mut rig = serving().await;
+    rig.sim.hold(Step::Exec);
+    rig.restart_agent();
+    stays(&rig, true, "no probe has ended yet").await;
+}
