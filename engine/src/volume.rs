@@ -13,7 +13,7 @@ mod tests;
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, items, text};
 use skiff_api::volume::{self, FOLDER};
-use skiff_api::{Key, Kind, Object};
+use skiff_api::{Effect, Key, Kind, NOT_READY, NodeView, Object, UNREACHABLE};
 
 use crate::admit::{entry, fill};
 use crate::plan::mentions;
@@ -158,6 +158,22 @@ pub(crate) fn is_ready(state: &State, node: &str) -> bool {
     find_node(state, node)
         .and_then(Object::node)
         .is_some_and(|node| node.ready)
+}
+
+/// Whether a node has failed. One whose agent or Docker only restarts is not ready either, but its pods keep running.
+pub(crate) fn has_failed(node: &NodeView) -> bool {
+    let mut taints = node.taints.iter();
+    !node.ready
+        && taints.any(|taint| {
+            taint.effect == Effect::NoExecute && [NOT_READY, UNREACHABLE].contains(&&*taint.key)
+        })
+}
+
+/// Whether a node has failed or has left the cluster.
+pub(crate) fn is_lost(state: &State, node: &str) -> bool {
+    find_node(state, node)
+        .and_then(Object::node)
+        .is_none_or(has_failed)
 }
 
 /// A node for a volume that no pod has chosen one for: ready, with the fewest taints and then the fewest pods.

@@ -15,7 +15,7 @@ use crate::plan::mentions;
 use crate::volume::copies::{MOVING, follow_backups};
 use crate::volume::{
     CLAIM_PROTECTION, active_users, bind, bound_volume, claims_of, complete_claim, find_node,
-    is_ready, users,
+    has_failed, is_lost, users,
 };
 use crate::{Change, Draft, Stamper, State, Write};
 
@@ -46,13 +46,13 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
         pod.and_then(Object::pod)
             .is_some_and(|pod| pod.node.is_some())
     };
-    let ready = |node: Option<&Object>| node.and_then(Object::node).map(|node| node.ready);
+    let failed = |node: Option<&Object>| node.and_then(Object::node).map(has_failed);
     match change.key().kind {
         Kind::PersistentVolumeClaim => vec![change.key().clone()],
         Kind::Pod if is_placed(was) != is_placed(now) => {
             now.or(was).map(claims_of).unwrap_or_default()
         }
-        Kind::Node if ready(was) != ready(now) => all(state, Kind::PersistentVolumeClaim),
+        Kind::Node if failed(was) != failed(now) => all(state, Kind::PersistentVolumeClaim),
         Kind::StorageClass => unbound().collect(),
         Kind::PersistentVolume if mentions(change.object(), COPY_OF) => {
             let copy = change.object().to_value();
@@ -134,7 +134,7 @@ fn settle(
 }
 
 fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
-    let node = volume::node(volume).filter(|node| !is_ready(state, node))?;
+    let node = volume::node(volume).filter(|node| is_lost(state, node))?;
     let (reason, is) = match find_node(state, node) {
         Some(_) => ("NodeNotReady", "is not ready"),
         None => ("NodeGone", "is not in the cluster"),
@@ -146,13 +146,14 @@ fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
     );
     let help = match annotation(volume, LAST_BACKUP_AT) {
         _ if volume::directory(volume).is_none() => String::new(),
-        "" => format!(", or run `{restore} --from FILE` if you have a backup"),
-        at => format!(", or run `{restore}` for the backup of {at}"),
+        "" => format!("run `{restore} --from FILE` if you have a backup, or "),
+        at => format!("run `{restore}` for the backup of {at}, or "),
     };
     Some((
         reason,
         format!(
-            "the data is on node {node}, which {is}. Bring the node back{help}, or delete the claim to begin anew"
+            "the data is on node {node}, which {is}. It is available again when the node returns. \
+             Only if the node is lost for good, {help}delete the claim to start with an empty volume"
         ),
     ))
 }

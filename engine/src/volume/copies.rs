@@ -11,8 +11,8 @@ use skiff_api::volume::{
 use skiff_api::{Key, Kind, Millis, Object};
 
 use super::{
-    SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_ready,
-    local_source, place,
+    SELECTED_NODE, active_users, any_node, bind, bound_volume, class_of, draft_for, is_lost,
+    is_ready, local_source, place,
 };
 use crate::plan::controller_key;
 use crate::plan::deletion::{self, Haste};
@@ -162,7 +162,7 @@ impl Subject<'_> {
     /// Pods on lost nodes do not hold up a restore: their directory is kept.
     fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
         let mut users = active_users(self.state, self.claim.key());
-        match users.find(|(_, node)| purpose == Purpose::Move || is_ready(self.state, node)) {
+        match users.find(|(_, node)| purpose == Purpose::Move || !is_lost(self.state, node)) {
             Some((pod, _)) => Err(format!(
                 "pod {} uses the claim; {}",
                 pod.key().name,

@@ -360,3 +360,48 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_claim_is_given_up_only_on_a_node_that_has_failed() {
+    let cases = [
+        (
+            "its agent is stopped",
+            "Unknown",
+            "unreachable",
+            "NoSchedule",
+            false,
+        ),
+        (
+            "its agent has just started",
+            "False",
+            "not-ready",
+            "NoSchedule",
+            false,
+        ),
+        (
+            "it is unreachable",
+            "Unknown",
+            "unreachable",
+            "NoExecute",
+            true,
+        ),
+        (
+            "its Docker stays down",
+            "False",
+            "not-ready",
+            "NoExecute",
+            true,
+        ),
+    ];
+    for (name, ready, taint, effect, expected) in cases {
+        let (mut world, _) = in_use();
+        let taint = json!({"key": format!("node.kubernetes.io/{taint}"), "effect": effect});
+        world.change(&Key::cluster(Kind::Node, "n1"), |node| {
+            node["spec"] = json!({"taints": [taint]});
+            node["status"]["conditions"][0]["status"] = ready.into();
+        });
+        world.settle();
+        let advice = world.said("NodeNotReady");
+        assert_eq!(advice.len(), usize::from(expected), "{name}: {advice:?}");
+    }
+}
