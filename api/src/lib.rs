@@ -8,6 +8,7 @@ pub mod duration;
 pub mod exclusive;
 pub mod fence;
 pub mod gateway;
+pub mod grace;
 pub mod identity;
 pub mod image;
 pub mod json;

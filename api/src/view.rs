@@ -200,7 +200,7 @@ pub struct NodeView {
     pub taints: Vec<Taint>,
     /// `spec.podCIDR`.
     pub pod_cidr: Option<Box<str>>,
-    /// [`BACK_WITHIN`]: its agent ended in order and is expected back.
+    /// [`BACK_WITHIN`]: its agent was stopped and is expected back. Zero if its host is shutting down.
     pub back_within: Option<Duration>,
     /// The first `InternalIP` of `status.addresses`: where others reach it.
     pub address: Option<IpAddr>,
@@ -408,7 +408,10 @@ fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
 }
 
 fn back_within(annotations: &Value) -> Option<Duration> {
-    duration::parse(annotations.get(BACK_WITHIN)?.as_str()?).ok()
+    match annotations.get(BACK_WITHIN)?.as_str()? {
+        crate::grace::SHUTDOWN => Some(Duration::ZERO),
+        within => duration::parse(within).ok(),
+    }
 }
 
 /// The containers that run all the time: init containers that go on running are among them.

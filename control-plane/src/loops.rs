@@ -30,6 +30,7 @@ mod autoscaling;
 mod canary;
 mod defects;
 mod fencing;
+mod grace;
 mod health;
 mod ingresses;
 mod keys;
@@ -132,6 +133,7 @@ fn start(
         Box::pin(defects::run(store.clone())),
         Box::pin(fencing::run(store.clone(), heard.nodes.clone())),
         Box::pin(health::run(store.clone(), heard.nodes.clone())),
+        Box::pin(grace::run(store.clone(), heard.nodes.clone())),
         Box::pin(canary::run(store.clone(), heard.canaries.clone())),
         Box::pin(ingresses::run(store.clone(), heard.gateways.clone())),
         Box::pin(autoscaling::run(store.clone(), heard.clone())),

@@ -50,7 +50,9 @@ pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates}
 pub(crate) use self::deletion::let_go;
 pub use self::fencing::{Fencing, Grantor};
 pub use self::ingress_status::{Reached, ingress_statuses};
-pub use self::node_health::{Heartbeats, SILENT_AFTER, node_health};
+pub use self::node_health::{
+    GraceMonitor, Heartbeats, Pings, ProbeRound, SILENT_AFTER, node_health,
+};
 pub use self::workload::{is_claimed_by, workload};
 
 use crate::apply::Change;

@@ -7,6 +7,7 @@
 //! | [`check`] | checks that pod traffic reaches other nodes and that DNS answers |
 //! | [`dns`] | names: the resolver of each node, and the process that it is |
 //! | [`follow`] | keeps a catalog by watching the servers |
+//! | [`ping`] | ICMP echo, to check that addresses still answer |
 //! | [`routes`] | routes to other nodes' pods: pure plan and diff, and a doer by netlink |
 //! | [`rules`] | the packet rules of a node: what they should be, and keeping the kernel at it |
 //!
@@ -17,6 +18,7 @@ pub mod catalog;
 pub mod check;
 pub mod dns;
 pub mod follow;
+pub mod ping;
 pub mod routes;
 pub mod rules;
 

@@ -18,8 +18,7 @@ use crate::machine::Note;
 /// How often an agent says that it lives, if nobody asks for another pace.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// For how long a node's pods are not replaced after its agent has ended in order, if nobody says
-/// otherwise: to upgrade it takes no longer.
+/// The default wait before a node's pods are replaced after its agent stops: enough for an upgrade.
 pub const RESTART_GRACE: Duration = Duration::from_secs(300);
 
 /// The longest such time: servers take no longer one.

@@ -191,7 +191,7 @@ pub(crate) struct AgentArgs {
     /// How pods reach those of other nodes: auto, direct (routes) or vxlan
     #[arg(long, default_value_t = Mode::Auto, value_name = "MODE", env = "SKIFF_NETWORK")]
     pub network: Mode,
-    /// For how long the node's pods are not replaced after this agent was stopped; 0 for not at all
+    /// How long to wait before replacing this node's pods after the agent stops; 0 turns it off
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration,
         env = "SKIFF_RESTART_GRACE")]
     pub restart_grace: Duration,

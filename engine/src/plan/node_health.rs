@@ -10,6 +10,7 @@ mod away;
 mod brake;
 mod eviction;
 mod lost;
+mod probes;
 mod taints;
 #[cfg(test)]
 mod tests;
@@ -17,7 +18,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use skiff_api::{Kind, Millis, Object};
+use skiff_api::{Kind, Millis, Object, json};
 
 use self::brake::Fallen;
 use super::Plan;
@@ -27,6 +28,7 @@ use crate::event::{Note, Severity};
 use crate::stamp::Stamper;
 use crate::state::State;
 
+pub use probes::{GraceMonitor, Pings, ProbeRound};
 pub(super) use taints::unsettled_until;
 
 /// The controller's name in events, as in Kubernetes.
@@ -50,6 +52,7 @@ const STRANDED_PATIENCE: Duration = Duration::from_secs(2);
 /// The reasons of `Ready=Unknown`.
 const SILENT: &str = "NodeStatusUnknown";
 const NEVER_HEARD: &str = "NodeStatusNeverUpdated";
+const SHUTDOWN: &str = "NodeShutdown";
 
 /// What the leader heard of the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,20 +77,20 @@ enum Health {
     Ready,
     /// Its agent says that it is not, or has said nothing yet.
     Unready,
-    /// Its agent ended in order, and is expected back by then.
+    /// Its agent was stopped, and is expected back by then.
     Away(Millis),
-    /// Nothing is heard of it.
+    /// Nothing is heard of it, or its host is shutting down.
     Silent,
     /// It is heard again, and its agent has yet to say how it is.
     Back,
 }
 
 impl Health {
-    fn of(node: &Draft, silence: Duration, now: Millis) -> Self {
-        if let Some(until) = away::until(node, silence, now).filter(|until| now < *until) {
+    fn of(node: &Draft, silence: Duration, grace: Option<Millis>) -> Self {
+        if let Some(until) = grace.filter(|_| !away::has_failed(node)) {
             return Self::Away(until);
         }
-        if silence >= SILENT_AFTER {
+        if silence >= SILENT_AFTER || away::is_shutting_down(node) {
             return Self::Silent;
         }
         let ready = condition::find(&node.value["status"], "Ready");
@@ -148,6 +151,8 @@ struct Tended {
     silence: Duration,
     /// Since when it is not ready, by the leaders' clocks; none for one that is expected back.
     since: Option<Millis>,
+    /// The end of the restart grace that its agent asked for, even if probes have cut it short.
+    grace: Option<Millis>,
 }
 
 /// Brings a node's condition and taints up to date.
@@ -160,14 +165,20 @@ fn tend(
 ) -> Tended {
     let now = stamper.at();
     let mut draft = Draft::of(node);
-    let health = Health::of(&draft, silence, now);
+    let grace = away::until(&draft, silence, now);
+    let health = Health::of(&draft, silence, grace);
     let name = &node.key().name;
     let said = match health {
-        Health::Silent => silent(state, &draft, name, silence, now),
+        Health::Silent => silent(state, &draft, silence, grace, now),
         Health::Away(until) => away::said(&draft, until),
         Health::Ready | Health::Unready | Health::Back => None,
     };
-    if let Some(Said { reason, message }) = said {
+    if let Some(Said {
+        reason,
+        severity,
+        message,
+    }) = said
+    {
         let unknown = Condition {
             kind: "Ready",
             status: "Unknown",
@@ -175,11 +186,18 @@ fn tend(
             message: &message,
         };
         condition::set(&mut draft.value["status"], &unknown, now);
+        let (reason, message) = match severity {
+            Severity::Normal => (reason, message),
+            Severity::Warning => (
+                "NodeNotReady",
+                format!("Node {name} status is now: NodeNotReady. {message}"),
+            ),
+        };
         let note = Note {
             about: node,
-            severity: Severity::Warning,
-            reason: "NodeNotReady",
-            message: &format!("Node {name} status is now: NodeNotReady. {message}"),
+            severity,
+            reason,
+            message: &message,
             source: SOURCE,
         };
         plan.note(state, &note, stamper);
@@ -196,41 +214,52 @@ fn tend(
         health,
         silence,
         since,
+        grace,
     }
 }
 
 /// What is said of a node that nobody hears, once for each silence.
 struct Said {
     reason: &'static str,
+    severity: Severity,
     message: String,
 }
 
-/// What to say of a node that has just fallen silent: since when, and when its pods are deleted.
-fn silent(state: &State, node: &Draft, name: &str, silence: Duration, now: Millis) -> Option<Said> {
+/// What to say of a node that has just fallen silent: why, and when its pods are deleted.
+fn silent(
+    state: &State,
+    node: &Draft,
+    silence: Duration,
+    grace: Option<Millis>,
+    now: Millis,
+) -> Option<Said> {
     let ready = condition::find(&node.value["status"], "Ready");
     let reason = ready.map(|ready| ready["reason"].as_str().unwrap_or(""));
-    if matches!(reason, Some(SILENT | NEVER_HEARD)) {
+    if matches!(reason, Some(SILENT | NEVER_HEARD | SHUTDOWN)) {
         return None;
     }
-    let deadline = eviction::first_deadline(state, name, now).map(|at| {
-        let at = at.rfc3339();
-        format!(" Its pods that are not back by {at} are deleted then.")
+    let deadline = eviction::first_deadline(state, json::name(&node.value), now).map(|at| {
+        let at = grace.map_or(at, |grace| grace.max(at)).rfc3339();
+        format!(" Its pods will be deleted if it is not back by {at}.")
     });
-    let (reason, begin) = match reason {
-        Some(_) => {
-            let since = now.before(silence).rfc3339();
-            (
-                SILENT,
-                format!("Nothing was heard of its agent since {since}."),
-            )
-        }
-        None => (
-            NEVER_HEARD,
-            "Nothing was ever heard of its agent.".to_owned(),
-        ),
+    let (reason, cause) = if away::is_shutting_down(node) {
+        (SHUTDOWN, "The host is shutting down.".to_owned())
+    } else if grace.is_some() {
+        let cause = "The agent was stopped, and its pods no longer answer.";
+        (SILENT, cause.to_owned())
+    } else if reason.is_some() {
+        let since = now.before(silence).rfc3339();
+        (
+            SILENT,
+            format!("No heartbeat from the agent since {since}."),
+        )
+    } else {
+        let cause = "Waiting for the agent's first heartbeat.";
+        (NEVER_HEARD, cause.to_owned())
     };
     Some(Said {
         reason,
-        message: begin + &deadline.unwrap_or_default(),
+        severity: Severity::Warning,
+        message: cause + &deadline.unwrap_or_default(),
     })
 }

@@ -1,53 +1,120 @@
-//! The last word of an agent that ends in order: within what time it expects to be back. Until then
-//! its pods, which run on, are not replaced.
+//! What a stopping agent tells the servers: that its host is shutting down, or within what time it will be
+//! back. Until then its pods, which keep running, are not replaced.
 
-use std::path::Path;
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
+use skiff_api::grace::{Probes, SHUTDOWN, STOPPING};
 use skiff_api::{BACK_WITHIN, Key, Kind};
-use skiff_client::{Client, Patch, WriteOptions};
+use skiff_client::{Client, ClientError, Patch, WriteOptions};
 use tokio::process::Command;
+use tokio::time::{sleep, timeout};
 
 use crate::chain::Chain;
 use crate::servers::MANAGER;
 
-/// Whoever ended the agent waits for it; servers that live answer sooner.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// The limit of each step: whoever stopped the agent is waiting for it.
+const STEP_MAX: Duration = Duration::from_secs(3);
 
-/// Tells the servers. Returns whether they took the word.
-pub(super) async fn say(client: &Client, node: &str, within: Duration) -> bool {
-    if is_machine_ending().await {
-        tracing::info!("this machine is going down: its pods may be replaced");
-        return false;
-    }
-    let seconds = within.as_secs().max(1);
-    let annotations = json!({BACK_WITHIN: format!("{seconds}s")});
-    let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
-    let (key, options) = (Key::cluster(Kind::Node, node), WriteOptions::by(MANAGER));
-    let told = client.patch::<serde_json::Value>(&key, None, &patch, &options);
-    match tokio::time::timeout(ANSWER_MAX, told).await {
-        Ok(Ok(_)) => {
-            tracing::info!("ending; the containers go on, and are not replaced within {seconds} s");
-            return true;
+/// How often the Node is read while the leader takes the baseline.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Waits until other nodes have pinged this node's pods, so that they notice if those stop answering right
+/// after the agent is gone. Returns whether they have. Older servers refuse the request.
+pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
+    let id = format!("{:016x}", rand::random::<u64>());
+    let taken = async {
+        let mut found = annotate(client, node, STOPPING, &id).await?;
+        while Probes::of(&found).is_none() {
+            sleep(POLL).await;
+            found = client.get(&Key::cluster(Kind::Node, node)).await?;
         }
-        Ok(Err(error)) => tracing::warn!(
-            error = %Chain(&error),
-            "ending; the servers could not be told that this agent will be back"
-        ),
-        Err(_) => tracing::warn!("ending; no server took the word that this agent will be back"),
-    }
+        Ok::<(), ClientError>(())
+    };
+    matches!(timeout(STEP_MAX, taken).await, Ok(Ok(())))
+}
+
+/// Asks for the restart grace. Returns whether the servers took the request.
+pub(super) async fn announce_restart(client: &Client, node: &str, within: Duration) -> bool {
+    let within = format!("{}s", within.as_secs().max(1));
+    tracing::info!("stopping; containers keep running, with a restart grace of {within}");
+    announce(client, node, &within).await
+}
+
+/// Has the node's pods taken out of their services at once.
+pub(super) async fn announce_shutdown(client: &Client, node: &str) {
+    tracing::info!("the host is shutting down; its pods will be replaced");
+    announce(client, node, SHUTDOWN).await;
+}
+
+async fn announce(client: &Client, node: &str, within: &str) -> bool {
+    let error = match timeout(STEP_MAX, annotate(client, node, BACK_WITHIN, within)).await {
+        Ok(Ok(_)) => return true,
+        Ok(Err(error)) => Chain(&error).to_string(),
+        Err(_) => "timed out".to_owned(),
+    };
+    tracing::warn!(
+        error,
+        "cannot notify the servers; they will treat this node as unreachable"
+    );
     false
 }
 
-/// Whether the service manager is stopping everything: then the containers end as well.
-async fn is_machine_ending() -> bool {
-    // Where systemd does not run, nobody can tell.
-    if !Path::new("/run/systemd/system").is_dir() {
-        return false;
+async fn annotate(
+    client: &Client,
+    node: &str,
+    name: &str,
+    value: &str,
+) -> Result<Value, ClientError> {
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {name: value}}}));
+    let (key, options) = (Key::cluster(Kind::Node, node), WriteOptions::by(MANAGER));
+    client.patch(&key, None, &patch, &options).await
+}
+
+/// Whether the init system is stopping everything, containers included.
+pub(super) async fn is_host_shutting_down() -> bool {
+    let (systemd, sysv) = tokio::join!(
+        output("systemctl", &["is-system-running"]),
+        output("runlevel", &[])
+    );
+    let openrc = std::fs::read_to_string("/run/openrc/softlevel").unwrap_or_default();
+    is_shutdown(&systemd, &sysv, &openrc)
+}
+
+/// Reads the state of systemd, the previous and the current runlevel, and OpenRC's runlevel.
+fn is_shutdown(systemd: &str, sysv: &str, openrc: &str) -> bool {
+    systemd.trim() == "stopping"
+        || matches!(sysv.split_whitespace().nth(1), Some("0" | "6"))
+        || matches!(openrc.trim(), "shutdown" | "reboot")
+}
+
+/// What a program prints; nothing if it is not installed or hangs.
+async fn output(program: &str, args: &[&str]) -> String {
+    let mut command = Command::new(program);
+    match timeout(STEP_MAX, command.args(args).kill_on_drop(true).output()).await {
+        Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
+        Ok(Err(_)) | Err(_) => String::new(),
     }
-    let mut asked = Command::new("systemctl");
-    let asked = asked.arg("is-system-running").kill_on_drop(true).output();
-    let said = tokio::time::timeout(ANSWER_MAX, asked).await;
-    said.is_ok_and(|said| said.is_ok_and(|said| said.stdout.starts_with(b"stopping")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_init_system_tells_a_shutdown_in_its_own_way() {
+        let cases = [
+            ("systemd stops", "stopping\n", "N 5\n", "", true),
+            ("systemd runs", "degraded\n", "N 5\n", "", false),
+            ("SysV halts", "", "2 0\n", "", true),
+            ("SysV reboots", "offline\n", "2 6\n", "", true),
+            ("SysV has rebooted", "", "6 2\n", "", false),
+            ("OpenRC stops", "", "", "shutdown", true),
+            ("OpenRC runs", "", "", "default", false),
+            ("no init system", "offline\n", "unknown\n", "", false),
+        ];
+        for (name, systemd, sysv, openrc, expected) in cases {
+            assert_eq!(is_shutdown(systemd, sysv, openrc), expected, "{name}");
+        }
+    }
 }

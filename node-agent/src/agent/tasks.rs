@@ -263,16 +263,28 @@ impl Agent {
         });
     }
 
-    /// Ends in order.
+    /// Tells the servers why the agent stops.
     pub(super) async fn leave(&mut self) {
-        let within = self.config.restart_grace;
-        if !within.is_zero() && *self.welcome.borrow() {
-            // The keeper of the node's object would take the word back.
+        if !*self.welcome.borrow() {
+            return;
+        }
+        let (client, node, within) = (&self.client, &self.facts.name, self.config.restart_grace);
+        if farewell::is_host_shutting_down().await {
+            // A late write of the node's or a pod's status would undo the announcement.
             self.tasks.shutdown().await;
-            if farewell::say(&self.client, &self.facts.name, within).await {
+            farewell::announce_shutdown(client, node).await;
+        } else if !within.is_zero() {
+            // Heartbeats go on meanwhile.
+            let is_probed = farewell::await_baseline(client, node).await;
+            self.tasks.shutdown().await;
+            if farewell::announce_restart(client, node, within).await {
                 self.fence
                     .extend(Duration::from_secs(within.as_secs()))
                     .await;
+                // The first try may have met an election, if this host's server is stopping too.
+                if !is_probed && !farewell::await_baseline(client, node).await {
+                    tracing::warn!("the servers did not confirm that they probe this node's pods");
+                }
             }
         }
     }

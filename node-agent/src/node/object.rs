@@ -27,6 +27,7 @@ fn annotations(facts: &Facts) -> BTreeMap<String, Option<String>> {
     annotations.insert("skiff.io/agent-id".into(), None);
     // What the agent before it said when it ended: here is the next one.
     annotations.insert(BACK_WITHIN.into(), None);
+    annotations.insert(skiff_api::grace::STOPPING.into(), None);
     annotations
 }
 

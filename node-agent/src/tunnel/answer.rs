@@ -11,6 +11,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Incoming;
 use serde_json::json;
+use skiff_api::grace::{PING_MAX, PING_TIMEOUT};
 use skiff_api::identity::Refusal;
 use skiff_api::{Reason, Status};
 use tokio::time::Instant;
@@ -67,6 +68,7 @@ impl Tunnel {
                 ok()
             }
             ("GET", ["healthz"]) => ok(),
+            ("GET", ["ping", addresses @ ..]) => ping(addresses).await,
             ("GET", ["usage"]) => Ok(self.usage().await),
             ("GET", ["pods", _, name, uid, "log"]) => {
                 let asked = logs::Asked::parse(name, uid, uri.query().unwrap_or(""));
@@ -135,6 +137,22 @@ impl Tunnel {
         set_type(&mut answer, "application/json");
         answer
     }
+}
+
+/// Pings addresses for the leader, and answers with those that replied.
+async fn ping(addresses: &[&str]) -> Result<Answer, Status> {
+    let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
+    let addresses = parsed
+        .filter(|_| addresses.len() <= PING_MAX)
+        .ok_or_else(|| {
+            let message = format!("expected at most {PING_MAX} IPv4 addresses");
+            Status::failure(Reason::BadRequest, message)
+        })?;
+    let replied = skiff_network::ping::ping(&addresses, PING_TIMEOUT).await;
+    let replied = replied
+        .map_err(|error| Status::failure(Reason::InternalError, format!("cannot ping: {error}")))?;
+    let body = json!(replied).to_string();
+    Ok(whole(StatusCode::OK, "application/json", body.into()))
 }
 
 /// An answer that is a failure.

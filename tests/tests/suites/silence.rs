@@ -90,11 +90,8 @@ impl Town {
         self.world.hosts().plug(1, "down");
         self.wait_until_replaced(1);
         let said = self.world.cluster.skiff("describe node n1").ok();
-        assert!(
-            said.contains("Nothing was heard of its agent since"),
-            "{said}"
-        );
-        assert!(said.contains("are deleted then"), "{said}");
+        assert!(said.contains("No heartbeat from the agent since"), "{said}");
+        assert!(said.contains("will be deleted if"), "{said}");
         self.world.hosts().plug(1, "up");
         self.world.cluster.wait_for_nodes(NODES);
     }

@@ -13,9 +13,10 @@ use crate::auth::{Origin, gateway};
 
 /// The annotations of its Node that an agent writes. No right and no trust hangs on them; any other
 /// may be somebody's word about the node.
-const ANNOTATIONS: [&str; 5] = [
+const ANNOTATIONS: [&str; 6] = [
     crate::join::AGENT_ID,
     skiff_api::BACK_WITHIN,
+    skiff_api::grace::STOPPING,
     "network.skiff.io/gateway",
     "network.skiff.io/mode",
     "network.skiff.io/vtep",

@@ -40,13 +40,16 @@ pub(super) fn plan(
     for tended in nodes {
         let name = &tended.node.key().name;
         let suspicion = fallen.company(name).filter(Company::is_suspicious);
-        // Nodes that join together are not ready yet, and have no pods that could be moved.
+        // Nodes that join together are not ready yet, and have no pods that could be moved. Nor is
+        // anything held back for agents that have just restarted and are not ready for a moment.
         if let Some(company) = suspicion.filter(Company::is_certain)
+            && !executing(&tended.node, false).is_empty()
             && state.pods_on(name).any(is_running)
         {
             tell_stopped(state, &tended.node, company, stamper, plan);
         }
-        let doubt = suspicion.is_some() || tended.health == Health::Back;
+        // Other nodes' probes can cut a grace short, but must not be able to stop a pod.
+        let doubt = suspicion.is_some() || tended.health == Health::Back || tended.grace.is_some();
         let taints = executing(&tended.node, doubt);
         if taints.is_empty() {
             continue;

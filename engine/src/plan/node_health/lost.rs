@@ -83,7 +83,7 @@ fn mark(pod: &Object, node: &str, gives_up: bool, now: Millis) -> Option<Write> 
             kind: "Ready",
             status: "False",
             reason: "NodeNotReady",
-            message: "nothing is heard of the node",
+            message: "the node is unreachable or not ready",
         };
         condition::set(status, &doubt, now);
     }

@@ -143,8 +143,8 @@ fn a_silent_nodes_pods_are_lost_and_deleted_only_when_their_time_is_over() {
     let message = ready["message"].as_str().unwrap();
     assert_eq!(
         message,
-        "Nothing was heard of its agent since 2026-11-23T01:46:36Z. \
-         Its pods that are not back by 2026-11-23T01:51:40Z are deleted then."
+        "No heartbeat from the agent since 2026-11-23T01:46:36Z. \
+         Its pods will be deleted if it is not back by 2026-11-23T01:51:40Z."
     );
     assert!(world.said("NodeNotReady")[0].ends_with(message));
     assert_eq!((lost(&world), leaving(&world)), (vec!["p2".into()], vec![]));
@@ -207,9 +207,10 @@ fn an_agent_that_ended_in_order_is_waited_for() {
     assert_eq!(ready(&world)["status"], "Unknown");
     assert_eq!(
         ready(&world)["message"],
-        "Its agent ended in order and is expected back by 2026-11-23T01:47:40Z. \
-         Its pods run on, and none is replaced before."
+        "The agent was stopped. Its pods will be replaced if it is not back by 2026-11-23T01:47:40Z."
     );
+    assert_eq!(world.said("NodeNotReady"), [""; 0], "it is no failure");
+    assert_eq!(world.said("AgentStopped").len(), 1);
     stay_silent(&mut world, &["n2"], 59);
     assert_eq!(lost(&world), [""; 0]);
     assert!(world.state.get(&pod("p2")).unwrap().pod().unwrap().ready);
@@ -220,6 +221,27 @@ fn an_agent_that_ended_in_order_is_waited_for() {
     assert_eq!(leaving(&world), [""; 0]);
     stay_silent(&mut world, &["n2"], 301);
     assert_eq!(leaving(&world), ["p2"]);
+}
+
+#[test]
+fn the_pods_of_a_host_that_shuts_down_are_lost_at_once() {
+    let mut world = world(3);
+    world.change(&Key::cluster(Kind::Node, "n2"), |n2| {
+        n2["metadata"]["annotations"] = json!({skiff_api::BACK_WITHIN: skiff_api::grace::SHUTDOWN});
+    });
+    pass(&mut world, &[]);
+    assert_eq!((lost(&world), leaving(&world)), (vec!["p2".into()], vec![]));
+    assert!(world.said("NodeNotReady")[0].contains("The host is shutting down."));
+}
+
+#[test]
+fn an_agent_that_has_just_restarted_causes_no_warning() {
+    let mut world = world(1);
+    world.change(&Key::cluster(Kind::Node, "n1"), |n1| {
+        n1["status"]["conditions"][0]["status"] = "False".into();
+    });
+    pass(&mut world, &[]);
+    assert_eq!(world.said("EvictionsStopped"), [""; 0]);
 }
 
 #[test]
