@@ -29,6 +29,7 @@ use crate::http::reply::{self, Refused, refuse};
 use crate::pki::Authorities;
 pub(crate) use credential::Credential;
 use credential::Known;
+pub(crate) use jwt::BYTES_MAX as TOKEN_BYTES_MAX;
 use jwt::Jwt;
 use oidc::Oidc;
 
@@ -58,15 +59,15 @@ pub(crate) struct Authenticator {
 }
 
 impl Gate for Authenticator {
-    /// Whether a token was accepted.
-    type Held = bool;
+    /// What an accepted token proves.
+    type Held = Option<Arc<Credential>>;
 
-    async fn pass(&self, request: Request) -> Result<(Request, bool), Response> {
+    async fn pass(&self, request: Request) -> Result<(Request, Self::Held), Response> {
         let shown = request.extensions().get::<Identity>();
         if shown.is_some_and(|shown| users::record_of(shown).is_none())
             && !impersonation::is_asked(request.headers())
         {
-            return Ok((request, false));
+            return Ok((request, None));
         }
         let (mut parts, body) = request.into_parts();
         match Box::pin(self.identify(&mut parts)).await {
@@ -75,9 +76,11 @@ impl Gate for Authenticator {
         }
     }
 
-    fn answered(by_token: bool, response: &mut Response) {
-        if by_token {
-            response.extensions_mut().insert(Recognized);
+    fn answered(by_token: Self::Held, response: &mut Response) {
+        let Some(credential) = by_token else { return };
+        response.extensions_mut().insert(Recognized);
+        if let Some(warning) = credential.warning {
+            reply::warn(response.headers_mut(), &[warning.to_owned()]);
         }
     }
 }
@@ -110,8 +113,8 @@ impl Authenticator {
         Arc::clone(&self.authorities.borrow())
     }
 
-    /// Gives a request its [`Identity`] and its [`Caller`]; returns whether they come from a token.
-    async fn identify(&self, parts: &mut Parts) -> Result<bool, Refused> {
+    /// Gives a request its [`Identity`] and its [`Caller`]; returns the credential if it is a token.
+    async fn identify(&self, parts: &mut Parts) -> Result<Option<Arc<Credential>>, Refused> {
         let shown = parts.extensions.remove::<Identity>();
         let real = match (&shown, bearer(&parts.headers)) {
             (Some(shown), _) => {
@@ -121,7 +124,7 @@ impl Authenticator {
             (None, _) if impersonation::is_asked(&parts.headers) => {
                 return Err(unauthorized("nobody is known to impersonate"));
             }
-            (None, _) => return Ok(false),
+            (None, _) => return Ok(None),
         };
         let entry = Entry::of(&parts.extensions);
         entry.sent_by(&real.identity);
@@ -139,7 +142,7 @@ impl Authenticator {
             with_newest(&self.store, |state| wanted.check(&real.identity, state)).await?;
             parts.extensions.remove::<crate::credentials::KeyHash>();
         }
-        let by_token = shown.is_none();
+        let by_token = shown.is_none().then(|| Arc::clone(&real));
         parts.extensions.insert(acting.identity.clone());
         parts.extensions.insert(Caller {
             shown,
@@ -199,6 +202,12 @@ impl Authenticator {
         token: &str,
         audiences: &[&'a str],
     ) -> Result<(Credential, Vec<&'a str>), Refused> {
+        if token.len() > TOKEN_BYTES_MAX {
+            return Err(unauthorized(&format!(
+                "the bearer token is longer than {} KiB; have its issuer send fewer groups",
+                TOKEN_BYTES_MAX >> 10
+            )));
+        }
         let jwt = Jwt::parse(token).ok_or_else(|| unauthorized("invalid bearer token"))?;
         let (verified, own) = match self.oidc.as_ref().filter(|oidc| oidc.has_issued(&jwt)) {
             Some(oidc) => (oidc.verify(&jwt, now()).await, account::AUDIENCES.to_vec()),

@@ -10,6 +10,9 @@ by() { grep -v client- "$KUBECONFIG" >bare && as bare --token "$(<"$1")" "${@:2}
 # kubectl with an ID token that has the claims $1 beside the usual ones.
 login() { (cd issuer && python ~/access/issuer.py token "{$1}") >id && by id "${@:2}"; }
 
+# The claim of a user in the group dev and in $1 groups with LDAP-style names.
+many_groups() { printf '"groups":[%s"dev"]' "$(seq -f '"CN=team-%04g,OU=Security Groups,OU=Engineering,DC=example,DC=org",' "$1" | tr -d '\n')"; }
+
 # Makes the key $1.key, and the CertificateSigningRequest $1 for the subject $2.
 csr() {
   kubectl create -f - <<END

@@ -104,5 +104,6 @@ pub(super) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credent
         until: jwt.time("exp"),
         bound: bound.collect(),
         signer: Some(signer),
+        warning: None,
     })
 }

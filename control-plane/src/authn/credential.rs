@@ -28,6 +28,8 @@ pub(crate) struct Credential {
     pub(super) bound: Vec<(Key, Uid)>,
     /// The public key of the CA that has signed a token.
     pub(super) signer: Option<Vec<u8>>,
+    /// Sent to the client with every response.
+    pub(super) warning: Option<&'static str>,
 }
 
 impl From<Identity> for Credential {
@@ -39,6 +41,7 @@ impl From<Identity> for Credential {
             until: None,
             bound: Vec::new(),
             signer: None,
+            warning: None,
         }
     }
 }

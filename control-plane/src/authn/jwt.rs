@@ -9,8 +9,8 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::json::{text, texts};
 
-/// The longest token. Those of users in hundreds of groups have some kilobytes.
-const BYTES_MAX: usize = 16 << 10;
+/// The longest token: enough for 700 groups with LDAP-style names.
+pub(crate) const BYTES_MAX: usize = 64 << 10;
 
 /// A token, not verified yet.
 pub(super) struct Jwt<'a> {
@@ -72,9 +72,7 @@ pub(super) fn sign<S: AsRef<[u8]>>(
 
 impl<'a> Jwt<'a> {
     pub(super) fn parse(token: &'a str) -> Option<Self> {
-        let (signed, signature) = token
-            .rsplit_once('.')
-            .filter(|_| token.len() <= BYTES_MAX)?;
+        let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let json = |part| serde_json::from_slice(&decode(part)?).ok();
         Some(Self {

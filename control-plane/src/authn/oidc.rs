@@ -27,6 +27,10 @@ const FETCH_MAX: Duration = Duration::from_secs(5);
 /// How far the issuer's clock may be ahead.
 const SKEW_MAX: Duration = Duration::from_secs(60);
 
+const GROUPS_OMITTED: &str = "the ID token refers to your groups instead of listing them (group overage: Entra ID \
+    does this above 200 groups), so role bindings for groups do not apply to you; have the issuer send only the \
+    groups assigned to the application, or use app roles";
+
 /// Whose ID tokens a server accepts, and how it reads them.
 #[derive(Clone, Debug, Default)]
 pub struct OidcConfig {
@@ -179,6 +183,20 @@ impl Oidc {
 }
 
 impl OidcConfig {
+    /// Whether the groups are a distributed claim (OpenID Connect Core, 5.6.2), which is not fetched, or are
+    /// replaced by Entra ID's `hasgroups`.
+    fn omits_groups(&self, jwt: &Jwt<'_>) -> bool {
+        self.groups_claim.as_deref().is_some_and(|claim| {
+            let distributed = jwt
+                .claims
+                .get("_claim_names")
+                .and_then(|all| all.get(claim));
+            let flag = jwt.claims.get("hasgroups").filter(|_| claim == "groups");
+            let is_flagged = flag.is_some_and(|flag| flag == true || flag == "true");
+            jwt.texts(claim).is_empty() && (distributed.is_some() || is_flagged)
+        })
+    }
+
     /// The user of a token whose signature is verified. An issuer gives no name or group of the cluster's own.
     fn read(&self, jwt: &Jwt<'_>, now: Millis) -> Result<Credential, String> {
         let is_email = self.username_claim == "email";
@@ -220,6 +238,7 @@ impl OidcConfig {
             .filter(|group| users::check_name(group).is_ok());
         Ok(Credential {
             until: jwt.time("exp"),
+            warning: self.omits_groups(jwt).then_some(GROUPS_OMITTED),
             ..Identity::authenticated(&user, groups).into()
         })
     }

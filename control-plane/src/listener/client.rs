@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::auth::Origin;
-use crate::authn::Recognized;
+use crate::authn::{Recognized, TOKEN_BYTES_MAX};
 use crate::credentials::Presented;
 use crate::handler::Handler;
 
@@ -31,6 +31,9 @@ pub(super) const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// A client that says nothing on HTTP/2 is asked so often whether it is still there, and has as long to
 /// answer.
 const PING: Duration = Duration::from_secs(20);
+
+/// The longest request head on HTTP/2, and without a certificate: the longest token, and 16 KiB for the rest.
+const HEAD_MAX: usize = TOKEN_BYTES_MAX + (16 << 10);
 
 /// What a connection may take of our memory.
 struct Bounds {
@@ -48,11 +51,11 @@ const KNOWN: Bounds = Bounds {
     window: 1 << 20,
     buffer: 400 << 10,
 };
-/// Enough for health checks and for joining.
+/// Enough for health checks, for joining, and for clients with a token.
 const STRANGER: Bounds = Bounds {
     streams: 128,
     window: 64 << 10,
-    buffer: 32 << 10,
+    buffer: HEAD_MAX,
 };
 
 /// What is said on a connection that has ended with HTTP and goes on with another protocol. A request
@@ -170,6 +173,7 @@ fn builder(bounds: &Bounds) -> auto::Builder<TokioExecutor> {
         .keep_alive_timeout(PING)
         .initial_stream_window_size(bounds.window)
         .initial_connection_window_size(bounds.window)
+        .max_header_list_size(u32::try_from(HEAD_MAX).unwrap_or(u32::MAX))
         .max_concurrent_streams(bounds.streams);
     builder
 }
