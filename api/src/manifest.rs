@@ -6,6 +6,7 @@
 
 mod aliases;
 mod emit;
+mod encoding;
 mod nesting;
 mod read;
 mod scalars;
@@ -18,6 +19,7 @@ use serde_json::Value;
 
 pub use aliases::check_aliases;
 pub use emit::{to_yaml, to_yaml_with};
+pub use encoding::to_text;
 pub use nesting::{Costly, check_cost};
 pub use read::{parse, parse_value};
 

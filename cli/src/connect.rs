@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::env;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use skiff_client::{Client, ClientConfig, Identity, Kubeconfig, OnWarning, Server, Trust};
+use skiff_client::proxy::Environment;
+use skiff_client::{
+    Client, ClientConfig, ConfigError, Identity, Kubeconfig, OnWarning, Server, Trust,
+};
 use skiff_node_agent::identity::{validity_of as validity, wall_clock};
 
 use crate::args::Connection;
@@ -28,9 +32,25 @@ const ADMIN: &str = "admin.kubeconfig";
 /// Where servers keep their state by all examples.
 const SERVER_DIR: &str = "/var/lib/skiff";
 
-/// A client for the cluster that the flags, or else the files, name.
+/// A client for the cluster that the flags, or else the files, name. As with kubectl, the proxy variables apply
+/// unless the kubeconfig has a `proxy-url`.
 pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
     let mut config = config(connection)?;
+    let environment = Environment::read();
+    for server in config.servers.iter_mut().filter(|s| s.proxy().is_none()) {
+        let proxy = environment.proxy_for(server.tls(), server.host(), server.port());
+        let proxy = proxy.map_err(|why| CliError::Usage(why.to_string()))?;
+        *server = server.clone().with_proxy(proxy);
+    }
+    open(connection, config)
+}
+
+/// As [`connect`], without the proxy variables: for a server in this process.
+pub(crate) fn connect_locally(connection: &Connection) -> Result<Cluster, CliError> {
+    open(connection, config(connection)?)
+}
+
+fn open(connection: &Connection, mut config: ClientConfig) -> Result<Cluster, CliError> {
     if let Some(expired) = config.identity.as_ref().and_then(expired) {
         print::warning(&expired);
     }
@@ -46,13 +66,29 @@ pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
 
 /// What the flags, or else the files, say of the cluster.
 pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> {
-    let files = kubeconfig_files(connection.kubeconfig.as_deref());
-    let mut config = if !files.is_empty() {
-        Kubeconfig::read(&files)?.client_config(connection.context.as_deref())?
-    } else if !connection.server.is_empty() {
-        ClientConfig::new(Vec::new(), Trust::System)
-    } else {
-        return Err(CliError::Usage(unconfigured(Path::new(SERVER_DIR))));
+    let list = env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
+    let files = match (&connection.kubeconfig, &list) {
+        (Some(file), _) => vec![file.clone()],
+        // Never another file than these, even if none exists: it would be of another cluster.
+        (None, Some(list)) => listed_files(list),
+        (None, None) => default_file().into_iter().collect(),
+    };
+    let found = Kubeconfig::read(&files)?.client_config(connection.context.as_deref());
+    let bare = || ClientConfig::new(Vec::new(), Trust::System);
+    let mut config = match found {
+        Ok(config) => config,
+        Err(_) if files.is_empty() && connection.server.is_empty() => {
+            let unconfigured = || unconfigured(Path::new(SERVER_DIR));
+            return Err(CliError::Usage(
+                list.as_deref().map_or_else(unconfigured, none_exists),
+            ));
+        }
+        Err(_) if files.is_empty() => bare(),
+        Err(ConfigError::NoContext) if !connection.server.is_empty() => bare(),
+        Err(error @ (ConfigError::NoContext | ConfigError::Missing { .. })) => {
+            return Err(CliError::Usage(format!("{error} (read {})", names(&files))));
+        }
+        Err(error) => return Err(error.into()),
     };
     if !connection.server.is_empty() {
         name_servers(&mut config, &connection.server);
@@ -102,37 +138,43 @@ fn expired(identity: &Identity) -> Option<String> {
     })
 }
 
-/// Puts the servers of the command line in place of the kubeconfig's; the name that it expects in
-/// their certificates stays, as with kubectl.
+/// Puts the servers of the command line in place of the kubeconfig's; its proxy and the name that it expects in
+/// their certificates stay, as with kubectl.
 fn name_servers(config: &mut ClientConfig, servers: &[Server]) {
     let expected = config.servers.first();
+    let proxy = expected.and_then(Server::proxy).cloned();
     let expected = expected.filter(|server| server.tls_name() != server.host());
     let name = expected.map(|server| server.tls_name().to_owned());
-    let named = servers.iter().cloned();
+    let named = servers.iter().map(|s| s.clone().with_proxy(proxy.clone()));
     config.servers = named.map(|s| s.with_tls_name(name.clone())).collect();
 }
 
-/// The kubeconfig files to read; none if there are none.
-fn kubeconfig_files(named: Option<&Path>) -> Vec<PathBuf> {
-    if let Some(path) = named {
-        return vec![path.to_owned()];
-    }
-    if let Some(list) = env::var_os("KUBECONFIG").filter(|list| !list.is_empty()) {
-        // As kubectl: files of the list that do not exist are passed over.
-        let found: Vec<_> = env::split_paths(&list)
-            .filter(|path| path.is_file())
-            .collect();
-        if !found.is_empty() {
-            return found;
-        }
-    }
+/// The files of `$KUBECONFIG`, each once. As with kubectl, only those that do not exist are skipped: a pipe is read,
+/// and a directory or a file without permission is an error.
+fn listed_files(list: &OsStr) -> Vec<PathBuf> {
+    let mut seen = BTreeSet::new();
+    env::split_paths(list)
+        .filter(|path| path.try_exists().unwrap_or(true) && seen.insert(path.clone()))
+        .collect()
+}
+
+fn none_exists(list: &OsStr) -> String {
+    format!(
+        "no file of KUBECONFIG exists: {}; correct the variable, or unset it to use ~/.kube/config",
+        list.display()
+    )
+}
+
+fn names(files: &[PathBuf]) -> String {
+    let names: Vec<_> = files.iter().map(|file| file.to_string_lossy()).collect();
+    names.join(", ")
+}
+
+/// `~/.kube/config`, or else the kubeconfig of a `skiff dev`.
+fn default_file() -> Option<PathBuf> {
     let home = env::home_dir().map(|home| home.join(".kube").join("config"));
     let dev = data_dirs().into_iter().map(|dir| dir.join(ADMIN));
-    home.into_iter()
-        .chain(dev)
-        .find(|path| path.is_file())
-        .into_iter()
-        .collect()
+    home.into_iter().chain(dev).find(|path| path.exists())
 }
 
 /// Where `skiff dev` keeps its state: the folder that was named, else ./.skiff if it exists, else

@@ -199,7 +199,7 @@ async fn apply_all(kubeconfig: &Path, files: &[PathBuf]) -> Result<(), CliError>
         kubeconfig: Some(kubeconfig.to_owned()),
         ..Connection::default()
     };
-    let cluster = connect::connect(&connection)?;
+    let cluster = connect::connect_locally(&connection)?;
     let apply = ApplyArgs {
         files: Files {
             files: files.to_vec(),

@@ -9,8 +9,8 @@ use skiff_api::manifest::{self, Document, Place};
 use skiff_api::{Key, Kind, Resource, Scope};
 
 use crate::connect::Cluster;
+use crate::discover;
 use crate::error::CliError;
-use crate::{discover, encoding};
 
 /// The largest manifest that is read; an object may have 3 MB, a file many of them.
 const INPUT_MAX: u64 = 64 << 20;
@@ -99,7 +99,7 @@ fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, 
         );
         return Err(CliError::Usage(message));
     }
-    let text = encoding::to_text(bytes)
+    let text = skiff_api::manifest::to_text(bytes)
         .ok_or_else(|| CliError::Usage(format!("{} is no text", path.display())))?;
     Ok(manifest::parse(name, &text)?)
 }

@@ -18,7 +18,6 @@ mod discover;
 mod dns;
 mod drain;
 mod edit;
-mod encoding;
 mod error;
 mod events;
 mod explain;

@@ -232,9 +232,18 @@ pub enum ConfigError {
 }
 
 fn list(names: &[String]) -> String {
+    // Quoted where it would look like the name that was not found.
+    let visible = |name: &String| {
+        let is_plain = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
+        if is_plain {
+            name.clone()
+        } else {
+            format!("{name:?}")
+        }
+    };
     if names.is_empty() {
         "none".to_owned()
     } else {
-        names.join(", ")
+        names.iter().map(visible).collect::<Vec<_>>().join(", ")
     }
 }

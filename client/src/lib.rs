@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`config`] | kubeconfig files → [`ClientConfig`]: servers, trust, identity, namespace |
 //! | [`tls`] | certificates, keys and trust, for this crate and for the agent's own connections |
+//! | [`proxy`] | forward proxies, for this crate and for the server's requests to the outside |
 //! | `transport` | one kept connection per server, HTTP/2 or HTTP/1.1 |
 //! | `fleet` | the servers there are, and the one that answered last |
 //! | `retry` | pure: may this request be sent again, where and when |
@@ -22,6 +23,7 @@ mod error;
 mod fake;
 mod fleet;
 mod options;
+pub mod proxy;
 pub mod request;
 mod retry;
 pub mod tls;

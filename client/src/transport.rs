@@ -293,9 +293,12 @@ impl Transport {
     }
 }
 
-/// HTTP/1.1 wants the path alone, and the host as a header.
+/// HTTP/1.1 wants the path alone, unless a proxy reads the request, and the host as a header.
 fn origin_form(mut request: Request<Body>, server: &Server) -> Request<Body> {
-    if let Some(path) = request.uri().path_and_query().cloned() {
+    let is_for_proxy = server
+        .proxy()
+        .is_some_and(|proxy| proxy.forward(&mut request));
+    if !is_for_proxy && let Some(path) = request.uri().path_and_query().cloned() {
         *request.uri_mut() = Uri::from(path);
     }
     if let Ok(host) = HeaderValue::from_str(&server.authority()) {
@@ -318,10 +321,20 @@ async fn dial(server: &Server) -> Result<TcpStream, ClientError> {
         server: server.to_string(),
         source,
     };
-    let connecting = TcpStream::connect((server.host(), server.port()));
+    let connecting = async {
+        match server.proxy() {
+            Some(proxy) => proxy.connect(&server.authority(), server.tls()).await,
+            None => TcpStream::connect((server.host(), server.port())).await,
+        }
+    };
+    let timed_out = |_| match server.proxy() {
+        Some(proxy) => io::Error::new(io::ErrorKind::TimedOut, format!("proxy {proxy}: timed out")),
+        None => io::ErrorKind::TimedOut.into(),
+    };
     let stream = timeout(DIAL_TIMEOUT, connecting)
         .await
-        .map_err(|_| unreachable(io::Error::from(io::ErrorKind::TimedOut)))?
+        .map_err(timed_out)
+        .flatten()
         .map_err(unreachable)?;
     stream.set_nodelay(true).map_err(unreachable)?;
     Ok(stream)

@@ -1,4 +1,5 @@
 //! Requests to a certificate authority, an OIDC issuer or a bucket: each on a connection of its own, as there are few.
+//! They follow `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`; traffic within the cluster must not use this module.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
+use skiff_client::proxy::Environment;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -51,7 +53,11 @@ trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 /// Speaks HTTPS.
-pub(crate) struct Https(TlsConnector);
+#[derive(Clone)]
+pub(crate) struct Https {
+    tls: TlsConnector,
+    proxies: Arc<Environment>,
+}
 
 impl Https {
     pub(crate) fn new(roots: RootCertStore) -> Result<Self, rustls::Error> {
@@ -60,7 +66,10 @@ impl Https {
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_no_client_auth();
-        Ok(Self(TlsConnector::from(Arc::new(config))))
+        Ok(Self {
+            tls: TlsConnector::from(Arc::new(config)),
+            proxies: Arc::new(Environment::read()),
+        })
     }
 
     /// Sends a request with a whole address, without TLS if that begins with `http://`. The caller bounds the time.
@@ -70,10 +79,6 @@ impl Https {
     ) -> Result<Response<Incoming>, Failed> {
         let uri = request.uri().clone();
         let authority = uri.authority().ok_or("its address names no host")?;
-        *request.uri_mut() = uri
-            .path_and_query()
-            .map_or("/", |path| path.as_str())
-            .parse()?;
         request.headers_mut().extend([
             (HOST, authority.as_str().parse()?),
             (USER_AGENT, AGENT.parse()?),
@@ -83,11 +88,26 @@ impl Https {
         let port = authority
             .port_u16()
             .unwrap_or(if is_plain { 80 } else { 443 });
-        let stream = TcpStream::connect((host.as_str(), port)).await?;
+        let proxy = self.proxies.proxy_for(!is_plain, &host, port)?;
+        let stream = match &proxy {
+            Some(proxy) => {
+                let target = format!("{}:{port}", authority.host());
+                proxy.connect(&target, !is_plain).await?
+            }
+            None => TcpStream::connect((host.as_str(), port)).await?,
+        };
+        if !proxy.is_some_and(|proxy| proxy.forward(&mut request)) {
+            let path = uri.path_and_query().map_or("/", |path| path.as_str());
+            *request.uri_mut() = path.parse()?;
+        }
         let stream: Box<dyn Socket> = if is_plain {
             Box::new(stream)
         } else {
-            Box::new(self.0.connect(ServerName::try_from(host)?, stream).await?)
+            Box::new(
+                self.tls
+                    .connect(ServerName::try_from(host)?, stream)
+                    .await?,
+            )
         };
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         // It ends when the answer is read or dropped.
@@ -105,12 +125,12 @@ impl Https {
         let wrong = |why: Failed| {
             let uri: Option<Uri> = address.parse().ok();
             let host = uri.as_ref().and_then(Uri::host).unwrap_or(address);
-            Unanswered(format!("{host} cannot be asked: {why}"))
+            Unanswered(format!("request to {host} failed: {why}"))
         };
         let exchange = exchange(self, method, address, body);
         match timeout(ANSWER_MAX, exchange).await {
             Ok(answered) => answered.map_err(wrong),
-            Err(_) => Err(wrong("no answer came in time".into())),
+            Err(_) => Err(wrong("timed out".into())),
         }
     }
 }
@@ -134,4 +154,39 @@ async fn exchange(
     let (head, body) = https.open(request).await?.into_parts();
     let body = Limited::new(body, BODY_MAX).collect().await?.to_bytes();
     Ok(Response::from_parts(head, body))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn without_tls_the_proxy_gets_the_whole_url_instead_of_connect() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let variable = |name: &str| (name == "http_proxy").then(|| format!("me:pw@{address}"));
+        let https = Https {
+            proxies: Arc::new(Environment::from_variables(variable)),
+            ..Https::new(RootCertStore::empty()).unwrap()
+        };
+        let proxy = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(stream.read_u8().await.unwrap().into());
+            }
+            stream.write_all(b"HTTP/1.1 204 OK\r\n\r\n").await.unwrap();
+            head
+        };
+        // Not exempt as loopback is, and still this test's own port if the proxy were ignored.
+        let url = format!("http://0.0.0.0:{}/bucket/key?part=1", address.port());
+        let request = Request::get(&url).body(Bytes::new()).unwrap();
+        let (response, head) = tokio::join!(https.open(request), proxy);
+        assert_eq!(response.unwrap().status(), 204);
+        assert!(head.starts_with(&format!("GET {url} HTTP/1.1")), "{head}");
+        assert!(head.contains("authorization: Basic bWU6cHc="), "{head}");
+    }
 }

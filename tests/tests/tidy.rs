@@ -128,6 +128,7 @@ fn dependencies_between_crates_only_go_down() {
             "skiff-control-plane",
             &[
                 "skiff-api",
+                "skiff-client",
                 "skiff-door",
                 "skiff-engine",
                 "skiff-store",

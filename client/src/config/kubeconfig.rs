@@ -3,15 +3,22 @@
 //! kubectl knows one server per cluster. Further ones stand in an extension of the cluster, which
 //! kubectl keeps and passes over: `{name: skiff.io/servers, extension: {servers: [https://…]}}`.
 
+mod document;
+
+use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
+use serde::de::Error as _;
+use skiff_api::manifest::to_text;
 
 use super::plugin::Plugin;
 use super::{ClientConfig, Server, Token};
 use crate::error::ConfigError;
+use crate::proxy::Proxy;
 use crate::tls::{Identity, Trust};
 
 /// The name of the extension of a cluster that lists further servers of it.
@@ -28,14 +35,15 @@ pub struct Kubeconfig {
 }
 
 /// An entry of one of the three lists. The key beside `name` differs from list to list.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, bound = "T: Default + Deserialize<'de>")]
 struct Named<T> {
     name: String,
     #[serde(alias = "cluster", alias = "user", alias = "context")]
     entry: T,
-    /// The folder of the file, for relative paths in it.
+    /// The file that has the entry.
     #[serde(skip)]
-    folder: PathBuf,
+    file: PathBuf,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -96,11 +104,7 @@ impl Kubeconfig {
         let mut merged = Self::default();
         for path in paths {
             let path = path.as_ref();
-            let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
-                path: path.to_owned(),
-                source,
-            })?;
-            merged.merge(Self::parse(&text, path)?);
+            merged.merge(Self::parse(&read_text(path)?, path)?);
         }
         Ok(merged)
     }
@@ -110,20 +114,16 @@ impl Kubeconfig {
     /// # Errors
     /// [`ConfigError::Parse`], naming the file.
     pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigError> {
-        let mut parsed: Self = serde_yaml::from_str(text).map_err(|source| ConfigError::Parse {
+        let parsed = document::parse(text).and_then(|mut parsed: Self| {
+            adopt("clusters", &mut parsed.clusters, path)?;
+            adopt("users", &mut parsed.users, path)?;
+            adopt("contexts", &mut parsed.contexts, path)?;
+            Ok(parsed)
+        });
+        parsed.map_err(|source| ConfigError::Parse {
             path: path.to_owned(),
             source,
-        })?;
-        let folder = path.parent().unwrap_or(Path::new(""));
-        parsed
-            .clusters
-            .iter_mut()
-            .for_each(|named| named.folder = folder.to_owned());
-        parsed
-            .users
-            .iter_mut()
-            .for_each(|named| named.folder = folder.to_owned());
-        Ok(parsed)
+        })
     }
 
     fn merge(&mut self, later: Self) {
@@ -147,7 +147,7 @@ impl Kubeconfig {
         let context = &find("context", &self.contexts, name)?.entry;
         let cluster = find("cluster", &self.clusters, &context.cluster)?;
         let mut config = ClientConfig::new(cluster.servers()?, cluster.trust()?);
-        if let Some(namespace) = context.namespace.as_ref().filter(|name| !name.is_empty()) {
+        if let Some(namespace) = &context.namespace {
             config.namespace.clone_from(namespace);
         }
         if !context.user.is_empty() {
@@ -172,10 +172,12 @@ impl Named<ClusterEntry> {
                 })?;
             addresses.extend(further.servers);
         }
+        let proxy = self.proxy()?;
         let mut servers: Vec<Server> = Vec::new();
         for address in addresses {
             let server: Server = address.parse()?;
             let server = server.with_tls_name(self.entry.tls_server_name.clone());
+            let server = server.with_proxy(proxy.clone());
             if !servers.contains(&server) {
                 servers.push(server);
             }
@@ -183,14 +185,18 @@ impl Named<ClusterEntry> {
         Ok(servers)
     }
 
+    fn proxy(&self) -> Result<Option<Proxy>, ConfigError> {
+        let proxy = self.entry.proxy_url.as_deref().map(str::parse::<Proxy>);
+        proxy.transpose().map_err(|why| {
+            let why = why.in_setting(format!("proxy-url of cluster {:?}", self.name));
+            ConfigError::Read {
+                path: self.file.clone(),
+                source: io::Error::new(io::ErrorKind::InvalidData, why),
+            }
+        })
+    }
+
     fn trust(&self) -> Result<Trust, ConfigError> {
-        if self.entry.proxy_url.is_some() {
-            let name = self.name.clone();
-            return Err(ConfigError::Unsupported {
-                name,
-                what: "a proxy-url",
-            });
-        }
         if self.entry.insecure_skip_tls_verify {
             return Ok(Trust::Anything);
         }
@@ -216,10 +222,7 @@ impl Named<UserEntry> {
             .is_some_and(|exec| exec.provide_cluster_info);
         let ways = [
             (wants_cluster, "a plugin with provideClusterInfo"),
-            (
-                user.r#as.as_ref().is_some_and(|name| !name.is_empty()),
-                "impersonation",
-            ),
+            (user.r#as.is_some(), "impersonation"),
             (user.auth_provider.is_some(), "an auth-provider"),
             (user.username.is_some(), "a user name and password"),
         ];
@@ -247,7 +250,7 @@ impl Named<UserEntry> {
     }
 
     fn token(&self) -> Result<Option<Token>, ConfigError> {
-        if let Some(token) = self.entry.token.as_ref().filter(|token| !token.is_empty()) {
+        if let Some(token) = &self.entry.token {
             return Ok(Some(Token::new(token)));
         }
         let Some(file) = &self.entry.token_file else {
@@ -255,17 +258,19 @@ impl Named<UserEntry> {
                 .entry
                 .exec
                 .as_ref()
-                .map(|plugin| plugin.token(&self.folder));
+                .map(|plugin| plugin.token(self.folder()));
             return token.transpose().map_err(ConfigError::Plugin);
         };
-        let path = self.folder.join(file);
-        let text =
-            std::fs::read_to_string(&path).map_err(|source| ConfigError::Read { path, source })?;
-        Ok(Some(Token::new(&text)))
+        Ok(Some(Token::new(&read_text(&self.folder().join(file))?)))
     }
 }
 
 impl<T> Named<T> {
+    /// Where relative paths in the entry start.
+    fn folder(&self) -> &Path {
+        self.file.parent().unwrap_or(Path::new(""))
+    }
+
     /// The PEM text that stands in the file or beside it; what stands in it wins.
     fn pem(
         &self,
@@ -273,9 +278,9 @@ impl<T> Named<T> {
         inline: Option<&str>,
         file: Option<&Path>,
     ) -> Result<Option<Vec<u8>>, ConfigError> {
-        if let Some(data) = inline.filter(|data| !data.is_empty()) {
+        if let Some(data) = inline {
             let decoded = STANDARD
-                .decode(data.trim())
+                .decode(data.split_whitespace().collect::<String>())
                 .map_err(|source| ConfigError::Base64 {
                     field,
                     name: self.name.clone(),
@@ -283,13 +288,35 @@ impl<T> Named<T> {
                 })?;
             return Ok(Some(decoded));
         }
-        let Some(file) = file.filter(|file| !file.as_os_str().is_empty()) else {
+        let Some(file) = file else {
             return Ok(None);
         };
-        let path = self.folder.join(file);
+        let path = self.folder().join(file);
         let pem = std::fs::read(&path).map_err(|source| ConfigError::Read { path, source })?;
         Ok(Some(pem))
     }
+}
+
+fn read_text(path: &Path) -> Result<String, ConfigError> {
+    let not_text = || io::Error::new(io::ErrorKind::InvalidData, "it is neither UTF-8 nor UTF-16");
+    let text = std::fs::read(path).and_then(|bytes| to_text(bytes).ok_or_else(not_text));
+    text.map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })
+}
+
+/// Records the file of each entry. Like kubectl, refuses a name that a list has twice: either entry may be meant.
+fn adopt<T>(list: &str, entries: &mut [Named<T>], file: &Path) -> Result<(), serde_yaml::Error> {
+    let mut names = BTreeSet::new();
+    for entry in entries {
+        entry.file = file.to_owned();
+        if !names.insert(&entry.name) {
+            let why = format!("{list}: duplicate name {:?}; remove one entry", entry.name);
+            return Err(serde_yaml::Error::custom(why));
+        }
+    }
+    Ok(())
 }
 
 fn add_new<T>(entries: &mut Vec<Named<T>>, later: Vec<Named<T>>) {

@@ -24,6 +24,7 @@ pub(super) struct Plugin {
 #[derive(Clone, Debug, Deserialize)]
 struct Variable {
     name: String,
+    #[serde(default)]
     value: String,
 }
 

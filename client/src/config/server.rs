@@ -2,10 +2,12 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use http::Uri;
 
 use crate::error::ConfigError;
+use crate::proxy::Proxy;
 
 /// The address of an API server: `https://HOST:PORT`, with an optional path before `/api`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -15,6 +17,7 @@ pub struct Server {
     port: u16,
     prefix: String,
     tls_name: Option<String>,
+    proxy: Option<Arc<Proxy>>,
 }
 
 impl Server {
@@ -26,6 +29,7 @@ impl Server {
             host: host.to_owned(),
             port,
             prefix: String::new(),
+            proxy: None,
             tls_name: None,
         }
     }
@@ -35,6 +39,19 @@ impl Server {
     pub fn with_tls_name(mut self, name: Option<String>) -> Self {
         self.tls_name = name;
         self
+    }
+
+    /// Connects through a proxy, or directly.
+    #[must_use]
+    pub fn with_proxy(mut self, proxy: Option<Proxy>) -> Self {
+        self.proxy = proxy.map(Arc::new);
+        self
+    }
+
+    /// The proxy that connections go through.
+    #[must_use]
+    pub fn proxy(&self) -> Option<&Proxy> {
+        self.proxy.as_deref()
     }
 
     /// Whether to speak TLS.
@@ -122,6 +139,7 @@ impl FromStr for Server {
             port: authority.port_u16().unwrap_or(default_port),
             prefix: uri.path().trim_end_matches('/').to_owned(),
             tls_name: None,
+            proxy: None,
         })
     }
 }

@@ -79,6 +79,9 @@ fn what_is_wrong_is_named() {
         let error = one().client_config(Some(context)).unwrap_err();
         assert_eq!(error.to_string(), expected);
     }
+    let unseen = Kubeconfig::parse("contexts: [{name: 'dev '}, {}]", Path::new("config")).unwrap();
+    let error = unseen.client_config(Some("dev")).unwrap_err().to_string();
+    assert!(error.ends_with(r#"it has: "dev ", """#), "{error}");
     let none = Kubeconfig::default().client_config(None).unwrap_err();
     assert!(matches!(none, ConfigError::NoContext), "{none}");
 }
@@ -173,4 +176,85 @@ fn settings_of_a_user_that_would_have_no_effect_are_refused() {
             "{user}"
         );
     }
+}
+
+#[test]
+fn null_and_empty_fields_count_as_unset() {
+    let empty = [
+        "",
+        "null",
+        "clusters: null\ncontexts: null\ncurrent-context: ''\nusers: null\npreferences: {}",
+        "current-context: null\nusers: [{name: nobody, user: null}, {name: other}]",
+    ];
+    for text in empty {
+        let mut merged = Kubeconfig::parse(text, Path::new("empty")).unwrap();
+        merged.merge(one());
+        assert_eq!(merged.client_config(None).unwrap().namespace, "shop");
+    }
+    let text = "
+current-context: 2024
+clusters:
+- name: c
+  cluster: {server: a, proxy-url: '', tls-server-name: '', extensions: null, insecure-skip-tls-verify: yes}
+users: [{name: u, user: {username: '', tokenFile: '', auth-provider: null, exec: null}}]
+base: &base {namespace: shop}
+contexts: [{name: 2024, context: {<<: *base, cluster: c, user: u}}]
+---
+";
+    let config = Kubeconfig::parse(text, Path::new("config")).unwrap();
+    let config = config.client_config(None).unwrap();
+    assert_eq!(config.servers, [Server::at("a", 443)]);
+    assert_eq!(config.namespace, "shop");
+    assert!(config.token.is_none() && matches!(config.trust, Trust::Anything));
+}
+
+#[test]
+fn a_file_that_powershell_wrote_is_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = format!("\u{feff}{}", ONE.replace('\n', "\r\n"));
+    let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in [utf16, text.into_bytes()] {
+        std::fs::write(&file, bytes).unwrap();
+        let config = Kubeconfig::read(&[&file]).unwrap().client_config(None);
+        assert_eq!(config.unwrap().namespace, "shop");
+    }
+}
+
+#[test]
+fn a_broken_file_is_refused_with_the_line_or_the_field() {
+    let cases = [
+        (
+            "users: [{name: a}, {name: a}]",
+            "users: duplicate name \"a\"",
+        ),
+        ("users: []\nusers: []", "line "),
+        (
+            "clusters: [{cluster: {server: []}}]",
+            "clusters[0].cluster.server: invalid type",
+        ),
+    ];
+    for (text, expected) in cases {
+        let error = Kubeconfig::parse(text, Path::new("config")).unwrap_err();
+        let why = std::error::Error::source(&error).unwrap().to_string();
+        assert!(why.starts_with(expected), "{why}");
+    }
+}
+
+#[test]
+fn a_proxy_url_applies_to_every_server_of_its_cluster() {
+    let with_proxy = |url: &str| {
+        extended(&format!(
+            "[{{name: skiff.io/servers, extension: {{servers: [b]}}}}]\n    proxy-url: {url}"
+        ))
+    };
+    let config = with_proxy("http://me:secret@proxy:3128").unwrap();
+    assert!(!format!("{config:?}").contains("secret"));
+    let proxies = config
+        .servers
+        .iter()
+        .map(|s| s.proxy().unwrap().to_string());
+    assert_eq!(proxies.collect::<Vec<_>>(), ["http://proxy:3128"; 2]);
+    let error = with_proxy("ftp://proxy").unwrap_err();
+    let why = std::error::Error::source(&error).unwrap().to_string();
+    assert!(why.starts_with("proxy-url of cluster \"dev\" has an unsupported scheme"));
 }

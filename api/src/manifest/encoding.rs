@@ -2,7 +2,8 @@
 
 /// Decodes a text by the mark with which it begins; one without a mark is UTF-8. `None` if it is no
 /// text.
-pub(crate) fn to_text(bytes: Vec<u8>) -> Option<String> {
+#[must_use]
+pub fn to_text(bytes: Vec<u8>) -> Option<String> {
     match bytes.as_slice() {
         [0xFF, 0xFE, text @ ..] => utf16(text, u16::from_le_bytes),
         [0xFE, 0xFF, text @ ..] => utf16(text, u16::from_be_bytes),

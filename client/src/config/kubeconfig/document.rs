@@ -1,0 +1,46 @@
+//! The text of a kubeconfig as kubectl reads it: like a manifest, with null and empty fields counting as unset.
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde_json::Value;
+
+/// The fields that hold a boolean, which YAML 1.1 also spells `yes` and `on`.
+const BOOLEANS: [&str; 2] = ["insecure-skip-tls-verify", "provideClusterInfo"];
+
+/// Reads YAML or JSON.
+pub(super) fn parse<T: DeserializeOwned + Default>(text: &str) -> Result<T, serde_yaml::Error> {
+    let value = skiff_api::manifest::parse_value("", text);
+    let mut value = value.map_err(|why| {
+        serde_yaml::Error::custom(format!("line {}", why.to_string().trim_start_matches(':')))
+    })?;
+    if value.is_null() {
+        return Ok(T::default());
+    }
+    normalize(&mut value);
+    // From a text, because only then do errors name the field, and numbers pass as names.
+    serde_yaml::from_str(&value.to_string()).map_err(|why| {
+        let why = why.to_string();
+        let without_position = why.rsplit_once(" at line ").map_or(&*why, |(why, _)| why);
+        serde_yaml::Error::custom(without_position)
+    })
+}
+
+fn normalize(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null() && *field != "");
+            for (name, field) in fields {
+                let word = field.as_str().filter(|_| BOOLEANS.contains(&name.as_str()));
+                match word.map(str::to_ascii_lowercase).as_deref() {
+                    Some("y" | "yes" | "on") => *field = true.into(),
+                    Some("n" | "no" | "off") => *field = false.into(),
+                    Some(_) | None => normalize(field),
+                }
+            }
+        }
+        Value::Array(items) => {
+            items.retain(|item| !item.is_null());
+            items.iter_mut().for_each(normalize);
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
+    }
+}
