@@ -1,50 +1,46 @@
 //! Certificates for Ingresses from an authority that speaks ACME (RFC 8555). `engine/src/plan/certificates.rs`
-//! says which ones are lacking; the leader orders them, one after the other.
+//! says which ones are lacking; the leader orders them, one after the other. `instant-acme` speaks the protocol.
 //!
 //! Nodes have no part in that: a gateway only answers the authority's question whether a host is Skiff's,
 //! and gets the answer to it from the leader. The account's key never leaves the servers.
 
 mod account;
+mod certificate;
+mod failure;
 mod order;
-mod session;
+mod renewal;
+mod schedule;
 mod settings;
+mod transport;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use skiff_api::{Millis, Uid};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use skiff_api::{Key, Millis, Uid};
 use skiff_engine::event::{self, Note, Severity};
-use skiff_engine::plan::{Lacking, certificate, lacking_certificates};
+use skiff_engine::plan::{Issued, Lacking, Stored, certificate, certificates};
 use skiff_engine::{Outcome, Stamper, State, Write};
 use skiff_store::Store;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{MissedTickBehavior, interval};
 
-use self::order::Failure;
-use self::settings::Settings;
+use self::certificate::Certificate;
+use self::failure::Failure;
+use self::order::{Finalized, Request};
+use self::renewal::Checks;
+use self::settings::{Revision, Settings};
 use crate::network::gateways::Gateways;
 
 /// How soon somebody who asks for a certificate sees something happen.
 const PACE: Duration = Duration::from_secs(2);
-
-/// The longest that one order may take: others wait for it.
-const ORDER_MAX: Duration = Duration::from_secs(180);
-
-/// After a failure, the next attempt comes so much later, and each further one twice as late. Authorities
-/// allow five failures for a host in an hour.
-const PAUSE_FIRST: Duration = Duration::from_secs(300);
-
-/// The longest pause: a host whose name was moved here at last gets its certificate the same day.
-const PAUSE_MAX: Duration = Duration::from_secs(12 * 3600);
-
-/// The shortest pause after an authority has said that there were too many orders.
-const PAUSE_LIMITED: Duration = Duration::from_secs(3600);
 
 /// What an attempt depends on. Once something of it is changed, nobody has to wait for the next one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Circumstances {
     ingress: Uid,
     generation: i64,
-    settings: Option<u64>,
+    settings: Revision,
     has_gateway: bool,
 }
 
@@ -53,56 +49,153 @@ struct Failed {
     under: Circumstances,
     in_a_row: u32,
     next: Instant,
+    finalized: Option<Finalized>,
+}
+
+/// Tells orders apart: the Secret, the hosts and the Ingress.
+type OrderKey = (Key, BTreeSet<String>, Key);
+
+fn order_key(lacking: &Lacking) -> OrderKey {
+    let ingress = lacking.ingress.key().clone();
+    (lacking.secret.clone(), lacking.hosts.clone(), ingress)
+}
+
+/// What the leader remembers between passes.
+struct Controller {
+    store: Store,
+    gateways: Gateways,
+    failed: BTreeMap<OrderKey, Failed>,
+    checks: Checks,
 }
 
 /// Runs until it is dropped.
 pub(crate) async fn run(store: Store, gateways: Gateways) {
-    let mut failed: BTreeMap<_, Failed> = BTreeMap::new();
-    let order = |one: &Lacking| {
-        (
-            one.secret.clone(),
-            one.hosts.clone(),
-            one.ingress.key().clone(),
-        )
+    let mut controller = Controller {
+        store,
+        gateways,
+        failed: BTreeMap::new(),
+        checks: Checks::default(),
     };
     let mut pace = interval(PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         pace.tick().await;
-        let state = store.state();
-        let lacking = lacking_certificates(&state, now());
-        failed.retain(|known, _| lacking.iter().any(|one| order(one) == *known));
-        for one in lacking {
-            let under = Circumstances {
-                ingress: one.ingress.meta().uid.clone(),
-                generation: one.ingress.meta().generation,
-                settings: settings::revision(&state),
-                has_gateway: !gateways.known(&state, Instant::now()).is_empty(),
-            };
-            let before = failed.get(&order(&one)).filter(|last| last.under == under);
-            if before.is_some_and(|last| Instant::now() < last.next) {
-                continue;
+        controller.pass().await;
+    }
+}
+
+impl Controller {
+    async fn pass(&mut self) {
+        let state = self.store.state();
+        let directory = settings::directory(&state);
+        let found = certificates(&state, directory.as_deref(), now());
+        // Before any order, which may replace the account.
+        for stored in &found.current {
+            if stored.directory.is_none()
+                && let Some(issuer) = account::directory(&state).or_else(|| directory.clone())
+            {
+                mark_issuer(&self.store, stored, &issuer).await;
             }
-            let in_a_row = before.map_or(0, |last| last.in_a_row);
-            let Err(why) = obtain(&store, &gateways, &one).await else {
-                failed.remove(&order(&one));
-                continue;
-            };
-            let pause = pause(in_a_row, &why, one.is_renewal);
-            tell(
-                &store,
-                &one,
-                &complaint(&one, &why, pause),
-                Severity::Warning,
-            )
-            .await;
-            let last = Failed {
-                under,
-                in_a_row: in_a_row.saturating_add(1),
-                next: Instant::now() + pause,
-            };
-            failed.insert(order(&one), last);
         }
+        let orders: BTreeSet<OrderKey> = found.lacking.iter().map(order_key).collect();
+        self.failed.retain(|order, _| orders.contains(order));
+        self.checks.follow(&self.store, &found.current);
+        Box::pin(self.checks.check_one(&self.store, &found.current)).await;
+        for lacking in &found.lacking {
+            Box::pin(self.attempt(lacking)).await;
+        }
+    }
+
+    /// Orders a certificate, unless the pause after a failure still lasts.
+    async fn attempt(&mut self, lacking: &Lacking) {
+        let state = self.store.state();
+        let under = Circumstances {
+            ingress: lacking.ingress.meta().uid.clone(),
+            generation: lacking.ingress.meta().generation,
+            settings: settings::revision(&state),
+            has_gateway: !self.gateways.known(&state, Instant::now()).is_empty(),
+        };
+        let key = order_key(lacking);
+        let last = self.failed.get(&key).filter(|last| last.under == under);
+        if last.is_some_and(|last| Instant::now() < last.next) {
+            return;
+        }
+        let earlier = last.map_or(0, |last| last.in_a_row);
+        let mut finalized = self.failed.remove(&key).and_then(|last| last.finalized);
+        let Err(why) = self.obtain(lacking, &under, &mut finalized).await else {
+            return;
+        };
+        let in_use = lacking.stored.as_ref().and_then(Certificate::of);
+        let remaining = in_use.map_or(Duration::ZERO, |one| one.not_after.since(now()));
+        let pause = schedule::pause(earlier, &why, remaining);
+        let message = complaint(lacking, &why, pause);
+        tell(&self.store, lacking, &message, Severity::Warning).await;
+        let failed = Failed {
+            under,
+            in_a_row: earlier.saturating_add(1),
+            next: Instant::now() + pause,
+            finalized,
+        };
+        self.failed.insert(key, failed);
+    }
+
+    /// Gets a certificate and puts it into its Secret.
+    async fn obtain(
+        &mut self,
+        lacking: &Lacking,
+        under: &Circumstances,
+        finalized: &mut Option<Finalized>,
+    ) -> Result<(), Failure> {
+        if let Some(why) = &lacking.refused {
+            return Err(Failure::Refused(why.clone()));
+        }
+        let settings = Settings::read(&self.store.state())?;
+        if !under.has_gateway {
+            return Err(Failure::NoGateway);
+        }
+        finalized.take_if(|earlier| earlier.directory != settings.directory);
+        let replaced = lacking.replaced(&settings.directory);
+        let request = Request {
+            store: &self.store,
+            gateways: &self.gateways,
+            settings: &settings,
+            hosts: &lacking.hosts,
+            replaces: replaced.and_then(Certificate::of).and_then(|one| one.id),
+        };
+        let chain = order::order(request, finalized).await?;
+        let key = finalized.as_ref().map(|finalized| &finalized.key);
+        let pair = Certificate::parse(chain.as_bytes()).zip(key);
+        let Some((new, key)) = pair.filter(|(new, key)| new.public_key == key.public_key_raw())
+        else {
+            *finalized = None;
+            let why = "the authority's answer is not a certificate for the requested key";
+            return Err(Failure::Other(why.to_owned()));
+        };
+        let issued = Issued {
+            chain: STANDARD.encode(chain),
+            key: STANDARD.encode(key.serialize_pem()),
+            directory: settings.directory,
+            renew_at: schedule::default_renewal(&new, now()),
+        };
+        let put =
+            |state: &State, stamper: &mut Stamper| certificate(state, lacking, &issued, stamper);
+        if !write(&self.store, put).await {
+            return Err(Failure::NotStored);
+        }
+        self.checks.issued(&lacking.secret, &new);
+        let hosts: Vec<&str> = lacking.hosts.iter().map(String::as_str).collect();
+        let (hosts, secret, renew_at) = (hosts.join(", "), &lacking.secret.name, issued.renew_at);
+        let message =
+            format!("Secret {secret} has a certificate for {hosts}, to be renewed on {renew_at}");
+        tell(&self.store, lacking, &message, Severity::Normal).await;
+        Ok(())
+    }
+}
+
+/// Records the authority on a Secret of a version that did not, so that a later change of authority is noticed.
+async fn mark_issuer(store: &Store, stored: &Stored, directory: &str) {
+    if !write(store, |_, _| stored.with_directory(directory)).await {
+        tracing::debug!(secret = %stored.secret.key(), "the next pass records its authority");
     }
 }
 
@@ -110,22 +203,10 @@ fn now() -> Millis {
     Millis::from(jiff::Timestamp::now())
 }
 
-/// How long to wait after a failure that follows so many others.
-fn pause(in_a_row: u32, why: &Failure, is_renewal: bool) -> Duration {
-    let pause = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(in_a_row));
-    let least = if matches!(why, Failure::Limited(_)) {
-        PAUSE_LIMITED
-    } else {
-        PAUSE_FIRST
-    };
-    // A certificate may be good for a day only: its renewal is tried each hour.
-    pause.clamp(least, if is_renewal { PAUSE_LIMITED } else { PAUSE_MAX })
-}
-
 fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
     let secret = &lacking.secret.name;
-    let minutes = pause.as_secs() / 60;
-    let meanwhile = if lacking.is_renewal {
+    let minutes = pause.as_secs().div_ceil(60);
+    let meanwhile = if lacking.stored.is_some() {
         "; the certificate that is there stays in use"
     } else {
         ""
@@ -133,43 +214,6 @@ fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
     format!(
         "no certificate for Secret {secret}: {why}; next attempt in {minutes} minutes{meanwhile}"
     )
-}
-
-/// Orders a certificate and puts it into its Secret.
-async fn obtain(store: &Store, gateways: &Gateways, lacking: &Lacking) -> Result<(), Failure> {
-    if let Some(why) = &lacking.refused {
-        return Err(Failure::Refused(why.clone()));
-    }
-    let state = store.state();
-    let settings = Settings::read(&state)?;
-    if gateways.known(&state, Instant::now()).is_empty() {
-        return Err(Failure::NoGateway);
-    }
-    let ordering = async {
-        let mut session = account::open(store, &settings).await?;
-        let (challenge, hosts) = (settings.challenge, &lacking.hosts);
-        match order::order(&mut session, gateways, challenge, hosts).await {
-            Err(Failure::NoAccount) => {
-                let mut session = account::open_new(store, &settings).await?;
-                order::order(&mut session, gateways, challenge, hosts).await
-            }
-            done => done,
-        }
-    };
-    let issued = timeout(ORDER_MAX, ordering)
-        .await
-        .map_err(|_| Failure::Late)??;
-    let renew_at = issued.renew_at;
-    let put = |state: &State, stamper: &mut Stamper| certificate(state, lacking, &issued, stamper);
-    if !write(store, put).await {
-        return Err(Failure::NotStored);
-    }
-    let hosts: Vec<&str> = lacking.hosts.iter().map(String::as_str).collect();
-    let (hosts, secret) = (hosts.join(", "), &lacking.secret.name);
-    let said =
-        format!("Secret {secret} has a certificate for {hosts}, to be renewed on {renew_at}");
-    tell(store, lacking, &said, Severity::Normal).await;
-    Ok(())
 }
 
 async fn tell(store: &Store, lacking: &Lacking, message: &str, severity: Severity) {
@@ -205,23 +249,4 @@ async fn write(store: &Store, make: impl Fn(&State, &mut Stamper) -> Option<Writ
         }
     }
     false
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pauses_grow_and_are_longer_where_the_authority_says_so() {
-        let minutes = |in_a_row, why: &Failure| pause(in_a_row, why, false).as_secs() / 60;
-        let failed = Failure::Late;
-        let found = [0, 1, 2, 7, 8, u32::MAX].map(|in_a_row| minutes(in_a_row, &failed));
-        assert_eq!(found, [5, 10, 20, 640, 720, 720]);
-        assert_eq!(pause(9, &failed, true), Duration::from_secs(3600));
-        let limited = Failure::Limited("too many certificates".to_owned());
-        assert_eq!(
-            [0, 5].map(|in_a_row| minutes(in_a_row, &limited)),
-            [60, 160]
-        );
-    }
 }

@@ -46,7 +46,7 @@ pub(crate) mod world;
 use skiff_api::{Key, Kind, Millis, Object};
 
 pub use self::canary::{Memory, Steering, auto, canary};
-pub use self::certificates::{Issued, Lacking, certificate, lacking_certificates};
+pub use self::certificates::{Certificates, Issued, Lacking, Stored, certificate, certificates};
 pub(crate) use self::deletion::let_go;
 pub use self::fencing::{Fencing, Grantor};
 pub use self::ingress_status::{Reached, ingress_statuses};

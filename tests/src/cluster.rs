@@ -187,7 +187,13 @@ impl Cluster {
 
     /// Starts the server again with the same arguments.
     pub fn start_server(&mut self) {
+        self.start_server_with(&[]);
+    }
+
+    /// As [`Self::start_server`], with further environment variables.
+    pub fn start_server_with(&mut self, variables: &[(&str, &str)]) {
         let mut command = self.ground.command(0);
+        command.envs(variables.iter().copied());
         self.server = Process::start(
             "server",
             command.args(&self.server_args),

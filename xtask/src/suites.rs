@@ -9,6 +9,7 @@ pub(crate) type Suite = (&'static str, &'static [Need]);
 #[rustfmt::skip]
 pub(crate) const SUITES: &[Suite] = &[
     ("access", &[Docker, Busybox, Network, Clients]),
+    ("acme", &[Docker, Curl, Pebble]),
     ("authority", &[Docker, Busybox]),
     ("autoscaling", &[Nodes, Clients]),
     ("clients", &[Docker, Busybox, Network, Clients]),
@@ -25,7 +26,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("first_steps", &[Docker]),
     ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
     ("full::nfs", &[Hosts, Docker, Busybox, Clients, Guest]),
-    ("gateway", &[Docker, Kubectl, Pebble]),
+    ("gateway", &[Docker, Kubectl]),
     ("gateway_agent", &[Docker, Kubectl, Curl]),
     ("harness", &[Docker, Busybox, Kubectl, Mounts, SecondEngine]),
     ("hosts_docker", &[Nodes, Shop, Ufw, Registry]),
@@ -37,6 +38,7 @@ pub(crate) const SUITES: &[Suite] = &[
     ("hosts_transfers", &[Nodes, S3]),
     ("identities", &[Docker]),
     ("images", &[Docker, Busybox, Registry]),
+    ("kubeconfig", &[Docker]),
     ("kubectl", &[Docker, Busybox, Kubectl]),
     ("kubectl_network", &[Docker, Busybox, Kubectl, Network]),
     ("leaving", &[Docker, Busybox, Network]),

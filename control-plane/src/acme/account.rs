@@ -1,72 +1,111 @@
-//! The cluster's account with an authority: made once, and kept in a Secret of `kube-system`.
+//! The cluster's account with an authority: created once, and kept in a Secret of `kube-system` with the fields
+//! `key` (PKCS #8), `account` (its URL) and `terms` (directory and contact). Older servers read the same fields.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use instant_acme::{Account, NewAccount};
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind};
 use skiff_engine::{Draft, Stamper, State, Write};
 use skiff_store::Store;
 
-use super::order::Failure;
-use super::session::{Session, make_key};
-use super::settings::{NAMESPACE, Settings};
-use crate::https::Https;
+use super::failure::Failure;
+use super::settings::{NAMESPACE, Settings, secret_field};
+use super::transport::builder;
 
 const NAME: &str = "skiff-acme-account";
 
-/// Begins to talk to the authority, with the account that fits the settings; with a new one if there is
-/// none.
-pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Session, Failure> {
-    match known(&store.state(), &terms(settings)) {
-        Some((key, account)) => {
-            let https = Https::new(settings.roots.clone()).map_err(|_| Failure::Tls)?;
-            Session::open(https, &settings.directory, &key, Some(account)).await
-        }
-        None => open_new(store, settings).await,
+/// The Secret's content.
+struct Saved {
+    directory: String,
+    contact: String,
+    url: String,
+    key: Vec<u8>,
+}
+
+/// The authority that the saved account is with, which is the last one that was ordered from.
+pub(super) fn directory(state: &State) -> Option<String> {
+    Some(saved(state)?.directory)
+}
+
+/// The saved account if it is with the configured authority, or else a new one.
+pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, Failure> {
+    let saved = saved(&store.state()).filter(|saved| saved.directory == settings.directory);
+    let Some(Saved {
+        contact, url, key, ..
+    }) = saved
+    else {
+        return create(store, settings).await;
+    };
+    let directory = settings.directory.clone();
+    let opened = builder(settings)?.from_parts(url, key.as_slice().into(), directory);
+    let account = opened.await?;
+    if contact == settings.contact.as_deref().unwrap_or_default() {
+        return Ok(account);
+    }
+    // Not a new account, if possible: an external account binding may be good only once.
+    let updated = account
+        .update_contacts(settings.contact.as_deref().as_slice())
+        .await;
+    match updated.map_err(Failure::from) {
+        Ok(()) => save(store, settings, account, &key).await,
+        Err(Failure::Rejected(_)) => create(store, settings).await,
+        Err(why) => Err(why),
     }
 }
 
-/// Begins to talk to the authority with a new account.
-pub(super) async fn open_new(store: &Store, settings: &Settings) -> Result<Session, Failure> {
-    let https = Https::new(settings.roots.clone()).map_err(|_| Failure::Tls)?;
-    let (directory, contact) = (&settings.directory, settings.contact.as_deref());
-    let terms = terms(settings);
-    let key = make_key()?;
-    let mut session = Session::open(https, directory, &key, None).await?;
-    let account = session.register(contact).await?;
-    let data = json!({"terms": STANDARD.encode(&terms), "key": STANDARD.encode(&key),
-        "account": STANDARD.encode(&account)});
-    if !super::write(store, |state, stamper| Some(keep(state, &data, stamper))).await {
-        return Err(Failure::NotStored);
-    }
-    Ok(session)
-}
-
-/// With another authority or another address, it is another account.
-fn terms(settings: &Settings) -> String {
-    let contact = settings.contact.as_deref().unwrap_or_default();
-    format!("{} {contact}", settings.directory)
+/// Registers a new account and saves it.
+pub(super) async fn create(store: &Store, settings: &Settings) -> Result<Account, Failure> {
+    let contact = settings.contact.as_deref();
+    let wanted = NewAccount {
+        contact: contact.as_slice(),
+        terms_of_service_agreed: true,
+        only_return_existing: false,
+    };
+    let binding = settings.external_account(&store.state())?;
+    let created = builder(settings)?.create(&wanted, settings.directory.clone(), binding.as_ref());
+    let (account, credentials) = created.await?;
+    save(
+        store,
+        settings,
+        account,
+        credentials.private_key().secret_pkcs8_der(),
+    )
+    .await
 }
 
 fn secret() -> Key {
     Key::new(Kind::Secret, NAMESPACE, NAME)
 }
 
-/// The account's key and address.
-fn known(state: &State, terms: &str) -> Option<(Vec<u8>, String)> {
+fn saved(state: &State) -> Option<Saved> {
     let secret = state.get(&secret())?.to_value();
-    let field = |name: &str| {
-        STANDARD
-            .decode(secret.get("data")?.get(name)?.as_str()?)
-            .ok()
-    };
-    if field("terms")? != terms.as_bytes() {
-        return None;
-    }
-    Some((field("key")?, String::from_utf8(field("account")?).ok()?))
+    let text = |name| String::from_utf8(secret_field(&secret, name)?).ok();
+    let terms = text("terms")?;
+    let (directory, contact) = terms.split_once(' ')?;
+    Some(Saved {
+        directory: directory.to_owned(),
+        contact: contact.to_owned(),
+        url: text("account")?,
+        key: secret_field(&secret, "key")?,
+    })
 }
 
-fn keep(state: &State, data: &Value, stamper: &mut Stamper) -> Write {
+async fn save(
+    store: &Store,
+    settings: &Settings,
+    account: Account,
+    key: &[u8],
+) -> Result<Account, Failure> {
+    let contact = settings.contact.as_deref().unwrap_or_default();
+    let terms = format!("{} {contact}", settings.directory);
+    let data = json!({"terms": STANDARD.encode(terms), "key": STANDARD.encode(key),
+        "account": STANDARD.encode(account.id())});
+    let is_saved = super::write(store, |state, stamper| Some(put(state, &data, stamper))).await;
+    is_saved.then_some(account).ok_or(Failure::NotStored)
+}
+
+fn put(state: &State, data: &Value, stamper: &mut Stamper) -> Write {
     let Some(known) = state.get(&secret()) else {
         let draft = Draft::new(Kind::Secret, NAMESPACE, NAME, stamper);
         let draft = draft.with("type", "Opaque".into());

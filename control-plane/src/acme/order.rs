@@ -1,214 +1,250 @@
-//! One order (RFC 8555, 7.4): the authority names a token for each host, gateways show it, and the authority
-//! signs.
+//! One attempt to get a certificate (RFC 8555, 7.4). Each pass fetches the order and continues from its status, so a
+//! pass can be repeated after any failure, also when only a response was lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use instant_acme::{
+    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, Identifier, NewOrder,
+    Order, OrderStatus, RetryPolicy,
+};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use skiff_api::Millis;
 use skiff_api::gateway::Challenge;
-use skiff_engine::plan::Issued;
+use skiff_store::Store;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::session::{Problem, Session, read};
-use super::settings::Proof;
-use crate::network::gateways::Gateways;
+use super::account;
+use super::failure::{Failure, describe};
+use super::schedule::Retries;
+use super::settings::Settings;
+use crate::network::gateways::{Gateways, Posted};
 
-/// Between two looks at an order: the first ones, and the later ones.
-const LOOK_FIRST: Duration = Duration::from_millis(500);
-const LOOK: Duration = Duration::from_secs(3);
+/// The longest that one attempt may take: other orders wait for it.
+const ATTEMPT_MAX: Duration = Duration::from_secs(180);
 
-/// Why there is no certificate. Becomes an Event, so that each says all that it knows.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
-    /// Nobody was asked.
-    #[error("{0}")]
-    Refused(String),
-    /// An administrator has to say something first.
-    #[error("ConfigMap skiff-acme in kube-system: {0}")]
-    Settings(String),
-    /// There is nobody to answer the authority.
-    #[error("no gateway is heard of that could answer the authority")]
-    NoGateway,
-    /// The authority takes no more orders for a while.
-    #[error("the authority has had too many orders: {0}")]
-    Limited(String),
-    /// The authority does not know the account: it was set up anew, or has tidied up.
-    #[error("the authority does not know the cluster's account")]
-    NoAccount,
-    /// The authority has asked, and was not content.
-    #[error("the authority does not find Skiff at {host}: {why}")]
-    NotFound { host: String, why: String },
-    /// The authority does not offer this challenge.
-    #[error("the authority does not check {0} in this way; set another challenge")]
-    NoChallenge(String),
-    /// It took too long.
-    #[error("the order took too long")]
-    Late,
-    /// A key or a session cannot be made.
-    #[error("this server cannot set up TLS")]
-    Tls,
-    /// The cluster did not take the result.
-    #[error("the Secret could not be written")]
-    NotStored,
-    /// Anything else.
-    #[error("{0}")]
-    Authority(String),
-}
+/// How an order's status is polled, unless the authority sends `Retry-After`.
+const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(ATTEMPT_MAX);
 
-/// An order, as the authority shows it.
-#[derive(Debug, Deserialize)]
-struct Order {
-    status: String,
-    authorizations: Vec<String>,
-    finalize: String,
-    certificate: Option<String>,
-    error: Option<Problem>,
-}
-
-/// Whether a host is ours.
-#[derive(Debug, Deserialize)]
-struct Authorization {
-    status: String,
-    identifier: Identifier,
-    challenges: Vec<Offered>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Identifier {
-    value: String,
-}
-
-/// A way to show that.
-#[derive(Debug, Deserialize)]
-struct Offered {
-    #[serde(rename = "type")]
-    kind: String,
+/// An order that the authority may have issued a certificate for. It is kept from one attempt to the next until the
+/// certificate is stored, because authorities issue only a few certificates for the same hosts in a week.
+pub(super) struct Finalized {
+    pub(super) directory: String,
     url: String,
-    #[serde(default)]
-    token: String,
-    error: Option<Problem>,
+    pub(super) key: KeyPair,
 }
 
-/// Gets a certificate for these hosts.
+/// What is ordered, and from whom.
+pub(super) struct Request<'a> {
+    pub(super) store: &'a Store,
+    pub(super) gateways: &'a Gateways,
+    pub(super) settings: &'a Settings,
+    pub(super) hosts: &'a BTreeSet<String>,
+    /// The certificate that the new one succeeds (RFC 9773, 5).
+    pub(super) replaces: Option<CertificateIdentifier<'static>>,
+}
+
+/// What the passes of one attempt share.
+struct Attempt<'a> {
+    request: Request<'a>,
+    finalized: &'a mut Option<Finalized>,
+    account: Option<Account>,
+    /// The URL of the order that this attempt created.
+    url: Option<String>,
+    /// Gateways answer the challenges until this is dropped.
+    posted: Option<Posted>,
+    /// Whether the authority has denied knowing the saved account.
+    is_account_lost: bool,
+}
+
+/// Gets a certificate chain in PEM; its key is then in `finalized`.
 pub(super) async fn order(
-    session: &mut Session,
-    gateways: &Gateways,
-    proof: Proof,
-    hosts: &BTreeSet<String>,
-) -> Result<Issued, Failure> {
-    let name = |host: &String| json!({"type": "dns", "value": host});
-    let names: Vec<Value> = hosts.iter().map(name).collect();
-    let (place, made) = session.order(&json!({"identifiers": names})).await?;
-    let made: Order = read(&made)?;
-    let (places, challenges) = challenges(session, &made, proof).await?;
-    let _shown_until_it_is_over = gateways.post(challenges).await;
-    for place in places {
-        session.post(&place, Some(&json!({}))).await?;
-    }
-    let order = wait(session, &place, &["pending"]).await?;
-    if order.status != "ready" {
-        return Err(complaint(session, order).await?);
-    }
-    let (request, key) = request(hosts).ok_or(Failure::Tls)?;
-    session
-        .post(&order.finalize, Some(&json!({"csr": request})))
-        .await?;
-    let order = wait(session, &place, &["ready", "processing"]).await?;
-    let Some(certificate) = &order.certificate else {
-        return Err(complaint(session, order).await?);
+    request: Request<'_>,
+    finalized: &mut Option<Finalized>,
+) -> Result<String, Failure> {
+    let deadline = Instant::now() + ATTEMPT_MAX;
+    let mut retries = Retries::default();
+    let mut attempt = Attempt {
+        request,
+        finalized,
+        account: None,
+        url: None,
+        posted: None,
+        is_account_lost: false,
     };
-    let chain = session.post(certificate, None).await?.into_body();
-    let renew_at = renew_at(&chain).ok_or_else(|| {
-        Failure::Authority("what the authority has sent is no certificate".to_owned())
-    })?;
-    Ok(Issued {
-        chain: STANDARD.encode(chain),
-        key: STANDARD.encode(key),
-        renew_at,
-    })
-}
-
-/// What has to be shown for an order, and where the authority is told that it is.
-async fn challenges(
-    session: &mut Session,
-    order: &Order,
-    proof: Proof,
-) -> Result<(Vec<String>, Vec<Challenge>), Failure> {
-    let (mut places, mut challenges) = (Vec::new(), Vec::new());
-    for place in &order.authorizations {
-        let asked: Authorization = session.read(place).await?;
-        // The authority still knows it from before.
-        if asked.status == "valid" {
-            continue;
-        }
-        let host = asked.identifier.value;
-        let mut offered = asked.challenges.into_iter();
-        let Some(offered) = offered.find(|one| one.kind == proof.word()) else {
-            return Err(Failure::NoChallenge(host));
-        };
-        challenges.push(Challenge {
-            host,
-            answer: session.key_authorization(&offered.token),
-            token: offered.token,
-        });
-        places.push(offered.url);
-    }
-    Ok((places, challenges))
-}
-
-/// Waits until an order's status is none of these. Whoever orders says how long that may take.
-async fn wait(session: &mut Session, place: &str, until_not: &[&str]) -> Result<Order, Failure> {
-    let mut pause = LOOK_FIRST;
     loop {
-        let order: Order = session.read(place).await?;
-        if !until_not.contains(&order.status.as_str()) {
-            return Ok(order);
+        let passed = timeout_at(deadline, Box::pin(attempt.pass())).await;
+        match passed.map_err(|_| Failure::TimedOut)? {
+            Err(Failure::Transient(failed)) => {
+                let delay = retries.delay(&failed);
+                if let Some(delay) = delay.filter(|delay| Instant::now() + *delay < deadline) {
+                    tracing::info!(why = failed.why, ?delay, "retrying an ACME request");
+                    sleep(delay).await;
+                    continue;
+                }
+                // Some authorities answer 500 to a `replaces` that they do not know.
+                let may_be_replaces = failed.retry_after.is_none() && !failed.is_rate_limit;
+                if !(may_be_replaces && attempt.drop_replaces()) {
+                    return Err(Failure::Transient(failed));
+                }
+            }
+            Err(why) if why.is("accountDoesNotExist") && !attempt.is_account_lost => {
+                (attempt.account, attempt.is_account_lost) = (None, true);
+            }
+            Err(Failure::Rejected(_) | Failure::Other(_)) if attempt.drop_replaces() => {}
+            Err(why @ (Failure::Rejected(_) | Failure::Other(_))) if attempt.is_resumed() => {
+                // Refused in two attempts: the next one starts a new order.
+                *attempt.finalized = None;
+                return Err(why);
+            }
+            done => return done,
         }
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LOOK);
     }
 }
 
-/// Why an order has failed: its parts know more than itself.
-async fn complaint(session: &mut Session, order: Order) -> Result<Failure, Failure> {
-    for place in &order.authorizations {
-        let asked: Authorization = session.read(place).await?;
-        let mut errors = asked.challenges.into_iter().filter_map(|one| one.error);
-        if let Some(problem) = errors.next() {
-            return Ok(Failure::NotFound {
-                host: asked.identifier.value,
-                why: problem.detail,
+impl Attempt<'_> {
+    /// If the order could not be created with `replaces`, has the next pass try without. The certificate may be of
+    /// another account or replaced already, or the authority may not support it.
+    fn drop_replaces(&mut self) -> bool {
+        let is_creating = self.account.is_some() && self.url.is_none() && self.finalized.is_none();
+        is_creating && self.request.replaces.take().is_some()
+    }
+
+    /// Whether it works on the order of an earlier attempt.
+    fn is_resumed(&self) -> bool {
+        self.account.is_some() && self.url.is_none() && self.finalized.is_some()
+    }
+
+    async fn pass(&mut self) -> Result<String, Failure> {
+        let account = self.account().await?;
+        let mut order = self.fetch_or_create(&account).await?;
+        if order.state().status == OrderStatus::Pending {
+            self.start_challenges(&mut order).await?;
+            let polled = order.poll_ready(&POLL).await;
+            if order.state().status != OrderStatus::Invalid {
+                polled?;
+            }
+        }
+        match order.state().status {
+            OrderStatus::Invalid => {
+                *self.finalized = None;
+                return Err(why_invalid(&account, order.url()).await?);
+            }
+            OrderStatus::Ready => self.finalize(&mut order).await?,
+            OrderStatus::Pending | OrderStatus::Processing | OrderStatus::Valid => {}
+        }
+        Ok(order.poll_certificate(&POLL).await?)
+    }
+
+    async fn account(&mut self) -> Result<Account, Failure> {
+        let (store, settings) = (self.request.store, self.request.settings);
+        let account = match self.account.take() {
+            Some(account) => account,
+            None if self.is_account_lost => account::create(store, settings).await?,
+            None => account::open(store, settings).await?,
+        };
+        Ok(self.account.insert(account).clone())
+    }
+
+    async fn fetch_or_create(&mut self, account: &Account) -> Result<Order, Failure> {
+        if let Some(url) = self.url.clone() {
+            return Ok(account.order(url).await?);
+        }
+        if let Some(url) = self.finalized.as_ref().map(|earlier| earlier.url.clone()) {
+            match account.order(url).await.map_err(Failure::from) {
+                Ok(mut order) => {
+                    if order.state().status != OrderStatus::Invalid {
+                        return Ok(order);
+                    }
+                }
+                // It has expired, or is of another account.
+                Err(Failure::Rejected(_) | Failure::Other(_)) => {}
+                Err(why) => return Err(why),
+            }
+            *self.finalized = None;
+        }
+        let hosts = self.request.hosts.iter().cloned();
+        let identifiers: Vec<_> = hosts.map(Identifier::Dns).collect();
+        let mut wanted = NewOrder::new(&identifiers);
+        if let Some(replaces) = self.request.replaces.clone() {
+            wanted = wanted.replaces(replaces);
+        }
+        let order = account.new_order(&wanted).await?;
+        self.url = Some(order.url().to_owned());
+        Ok(order)
+    }
+
+    /// Gives the gateways the answers, and then asks the authority to validate.
+    async fn start_challenges(&mut self, order: &mut Order) -> Result<(), Failure> {
+        let kind = &self.request.settings.challenge;
+        let mut answers = Vec::new();
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization?;
+            if authorization.status != AuthorizationStatus::Pending {
+                continue;
+            }
+            let host = authorization.identifier().to_string();
+            let Some(challenge) = authorization.challenge(kind.clone()) else {
+                return Err(Failure::NoChallenge(host));
+            };
+            answers.push(Challenge {
+                host,
+                token: challenge.token.clone(),
+                answer: challenge.key_authorization().as_str().to_owned(),
+            });
+        }
+        if self.posted.is_none() {
+            self.posted = Some(self.request.gateways.post(answers).await);
+        }
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization?;
+            if authorization.status == AuthorizationStatus::Pending
+                && let Some(mut challenge) = authorization.challenge(kind.clone())
+                && challenge.status == ChallengeStatus::Pending
+            {
+                challenge.set_ready().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the certificate signing request. Its key is kept first: the response may be lost.
+    async fn finalize(&mut self, order: &mut Order) -> Result<(), Failure> {
+        let failed = |why| Failure::Other(format!("cannot create a signing request: {why}"));
+        let key = match self.finalized.take() {
+            Some(earlier) => earlier.key,
+            None => KeyPair::generate().map_err(failed)?,
+        };
+        let hosts: Vec<String> = self.request.hosts.iter().cloned().collect();
+        let mut params = CertificateParams::new(hosts).map_err(failed)?;
+        params.distinguished_name = DistinguishedName::new();
+        let request = params.serialize_request(&key).map_err(failed)?;
+        *self.finalized = Some(Finalized {
+            directory: self.request.settings.directory.clone(),
+            url: order.url().to_owned(),
+            key,
+        });
+        Ok(order.finalize_csr(request.der()).await?)
+    }
+}
+
+/// Why an order has become invalid. Its challenges know more than the order itself.
+async fn why_invalid(account: &Account, url: &str) -> Result<Failure, Failure> {
+    // Fetched again, because an order caches its authorizations.
+    let mut order = account.order(url.to_owned()).await?;
+    let mut authorizations = order.authorizations();
+    while let Some(authorization) = authorizations.next().await {
+        let authorization = authorization?;
+        let mut challenges = authorization.challenges.iter();
+        if let Some(problem) = challenges.find_map(|challenge| challenge.error.as_ref()) {
+            return Ok(Failure::Validation {
+                host: authorization.identifier().to_string(),
+                why: describe(problem),
             });
         }
     }
-    let status = format!("the order has become {}", order.status);
-    Ok(order
-        .error
-        .map_or(Failure::Authority(status), Failure::from))
-}
-
-/// A new key, as PEM, and what asks for a certificate for it.
-fn request(hosts: &BTreeSet<String>) -> Option<(String, String)> {
-    let names: Vec<String> = hosts.iter().cloned().collect();
-    let mut asked = CertificateParams::new(names).ok()?;
-    asked.distinguished_name = DistinguishedName::new();
-    let key = KeyPair::generate().ok()?;
-    let request = asked.serialize_request(&key).ok()?;
-    Some((URL_SAFE_NO_PAD.encode(request.der()), key.serialize_pem()))
-}
-
-/// When a certificate enters the last third of its life.
-fn renew_at(chain: &[u8]) -> Option<Millis> {
-    let first = CertificateDer::from_pem_slice(chain).ok()?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(&first).ok()?;
-    let life = parsed.validity();
-    let (begin, end) = (life.not_before.timestamp(), life.not_after.timestamp());
-    let seconds = begin.saturating_add(end.saturating_sub(begin) / 3 * 2);
-    Some(Millis(seconds.saturating_mul(1000)))
+    let unexplained = || Failure::Other("the order has become invalid".to_owned());
+    let problem = order.state().error.clone();
+    Ok(problem.map_or_else(unexplained, Failure::Rejected))
 }

@@ -1,99 +1,142 @@
 //! Which authority certificates come from: the ConfigMap `skiff-acme` in `kube-system`, which only
 //! administrators write.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use http::Uri;
+use instant_acme::{ChallengeType, ExternalAccountKey, LetsEncrypt};
 use rustls::RootCertStore;
-use skiff_api::{Key, Kind};
+use serde_json::Value;
+use skiff_api::{Key, Kind, Object};
 use skiff_engine::State;
 
-use super::order::Failure;
+use super::failure::Failure;
 
 pub(super) const NAMESPACE: &str = "kube-system";
 const NAME: &str = "skiff-acme";
 
-/// Let's Encrypt.
-const DIRECTORY: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// The key that names the Secret with an external account binding (RFC 8555, 7.3.4).
+const EXTERNAL_ACCOUNT: &str = "externalAccountSecret";
 
-/// How an authority finds out whose a host is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Proof {
-    /// It asks at port 80.
-    Http01,
-    /// It asks at port 443.
-    TlsAlpn01,
-}
-
-impl Proof {
-    /// As authorities call it.
-    pub(super) fn word(self) -> &'static str {
-        match self {
-            Self::Http01 => "http-01",
-            Self::TlsAlpn01 => "tls-alpn-01",
-        }
-    }
-}
-
-/// What an administrator has said.
+/// The ConfigMap's content, checked.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    /// Where the authority is.
+    /// The authority's directory URL.
     pub(super) directory: String,
-    /// Whom it writes to: `mailto:…`.
+    /// The account's contact: `mailto:…`.
     pub(super) contact: Option<String>,
-    pub(super) challenge: Proof,
-    /// Who signs the authority's own certificate.
+    pub(super) challenge: ChallengeType,
+    /// The CAs of the authority's own certificate.
     pub(super) roots: RootCertStore,
+    external_account: Option<Key>,
 }
 
-/// The revision of the settings, if there are any.
-pub(super) fn revision(state: &State) -> Option<u64> {
-    let config = state.get(&Key::new(Kind::ConfigMap, NAMESPACE, NAME))?;
-    Some(config.revision().0)
+/// The revisions of the ConfigMap and of the Secret that it names.
+pub(super) type Revision = [Option<u64>; 2];
+
+pub(super) fn revision(state: &State) -> Revision {
+    let secret = config(state).and_then(|config| external_account(&config.to_value()));
+    let objects = [config(state), secret.and_then(|key| state.get(&key))];
+    objects.map(|object| Some(object?.revision().0))
+}
+
+/// The configured authority, if there is a valid one. Cheaper than [`Settings::read`].
+pub(super) fn directory(state: &State) -> Option<String> {
+    read_directory(&config(state)?.to_value()).ok()
 }
 
 impl Settings {
-    /// Reads them.
     pub(super) fn read(state: &State) -> Result<Self, Failure> {
-        let wrong = |why: &str| Failure::Settings(why.to_owned());
-        let config = state.get(&Key::new(Kind::ConfigMap, NAMESPACE, NAME));
-        let config = config.ok_or_else(|| wrong("there is none"))?.to_value();
-        let text = |name: &str| {
-            let text = config.get("data")?.get(name)?.as_str()?.trim();
-            (!text.is_empty()).then_some(text)
-        };
-        if text("termsOfServiceAgreed") != Some("true") {
+        let config = config(state).ok_or_else(|| invalid("there is none"))?;
+        let config = config.to_value();
+        if text(&config, "termsOfServiceAgreed") != Some("true") {
             let why = "termsOfServiceAgreed must be \"true\": the authority wants you to agree to its terms";
-            return Err(wrong(why));
+            return Err(invalid(why));
         }
-        let directory = text("directory").unwrap_or(DIRECTORY);
-        if !directory.starts_with("https://") {
-            return Err(wrong("directory must begin with https://"));
-        }
-        let challenge = match text("challenge") {
-            None | Some("http-01") => Proof::Http01,
-            Some("tls-alpn-01") => Proof::TlsAlpn01,
-            Some(_) => return Err(wrong("challenge must be http-01 or tls-alpn-01")),
+        let challenge = match text(&config, "challenge") {
+            None | Some("http-01") => ChallengeType::Http01,
+            Some("tls-alpn-01") => ChallengeType::TlsAlpn01,
+            Some(_) => return Err(invalid("challenge must be http-01 or tls-alpn-01")),
         };
-        let contact = text("contact").map(|contact| {
-            let is_address = contact.contains(':');
-            let scheme = if is_address { "" } else { "mailto:" };
+        let contact = text(&config, "contact").map(|contact| {
+            let is_url = contact.contains(':');
+            let scheme = if is_url { "" } else { "mailto:" };
             format!("{scheme}{contact}")
         });
         Ok(Self {
-            directory: directory.to_owned(),
+            directory: read_directory(&config)?,
             contact,
             challenge,
-            roots: roots(text("ca.crt"))?,
+            roots: roots(text(&config, "ca.crt"))?,
+            external_account: external_account(&config),
         })
     }
+
+    /// The binding for a new account, if one is configured.
+    pub(super) fn external_account(
+        &self,
+        state: &State,
+    ) -> Result<Option<ExternalAccountKey>, Failure> {
+        let Some(key) = &self.external_account else {
+            return Ok(None);
+        };
+        let wrong = |why| invalid(&format!("{EXTERNAL_ACCOUNT}: Secret {} {why}", key.name));
+        let secret = state.get(key).map(Object::to_value);
+        let secret = secret.ok_or_else(|| wrong("does not exist in kube-system"))?;
+        let field = |name| {
+            let text = String::from_utf8(secret_field(&secret, name)?).ok()?;
+            Some(text.trim().to_owned()).filter(|text| !text.is_empty())
+        };
+        let both = field("keyID").zip(field("hmacKey"));
+        let (id, hmac) = both.ok_or_else(|| wrong("needs the keys keyID and hmacKey"))?;
+        // Authorities hand it out in either alphabet of base64, with or without padding.
+        let hmac = hmac
+            .trim_end_matches('=')
+            .replace('+', "-")
+            .replace('/', "_");
+        let hmac = URL_SAFE_NO_PAD.decode(hmac);
+        let hmac = hmac.map_err(|_| wrong("has an hmacKey that is not base64url"))?;
+        Ok(Some(ExternalAccountKey::new(id, &hmac)))
+    }
+}
+
+/// A value of a Secret, decoded.
+pub(super) fn secret_field(secret: &Value, name: &str) -> Option<Vec<u8>> {
+    let encoded = secret.get("data")?.get(name)?.as_str()?;
+    STANDARD.decode(encoded).ok()
+}
+
+fn config(state: &State) -> Option<&Object> {
+    state.get(&Key::new(Kind::ConfigMap, NAMESPACE, NAME))
+}
+
+fn text<'a>(config: &'a Value, name: &str) -> Option<&'a str> {
+    let text = config.get("data")?.get(name)?.as_str()?.trim();
+    (!text.is_empty()).then_some(text)
+}
+
+fn invalid(why: &str) -> Failure {
+    Failure::Settings(why.to_owned())
+}
+
+fn external_account(config: &Value) -> Option<Key> {
+    text(config, EXTERNAL_ACCOUNT).map(|name| Key::new(Kind::Secret, NAMESPACE, name))
+}
+
+fn read_directory(config: &Value) -> Result<String, Failure> {
+    let directory = text(config, "directory").unwrap_or(LetsEncrypt::Production.url());
+    if !directory.starts_with("https://") || directory.parse::<Uri>().is_err() {
+        return Err(invalid("directory must be a URL that begins with https://"));
+    }
+    Ok(directory.to_owned())
 }
 
 /// A private authority's own, or those that this machine trusts.
 fn roots(own: Option<&str>) -> Result<RootCertStore, Failure> {
-    let roots = crate::https::roots(own)
-        .ok_or_else(|| Failure::Settings("ca.crt is not valid PEM".to_owned()))?;
+    let roots = crate::https::roots(own).ok_or_else(|| invalid("ca.crt is not valid PEM"))?;
     if roots.is_empty() {
         let why = "this server trusts no certificates: install ca-certificates, or set ca.crt";
-        return Err(Failure::Settings(why.to_owned()));
+        return Err(invalid(why));
     }
     Ok(roots)
 }

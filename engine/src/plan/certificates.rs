@@ -24,6 +24,69 @@ const HOSTS: &str = "gateway.skiff.io/acme-hosts";
 /// On a Secret: when its certificate has to be renewed.
 const RENEW_AT: &str = "gateway.skiff.io/acme-renew-at";
 
+/// On a Secret: the directory URL of the authority that issued its certificate.
+const DIRECTORY: &str = "gateway.skiff.io/acme-directory";
+
+/// The certificates that Skiff's Ingresses ask for.
+#[derive(Clone, Debug, Default)]
+pub struct Certificates {
+    /// Those that are missing or due.
+    pub lacking: Vec<Lacking>,
+    /// All others.
+    pub current: Vec<Stored>,
+}
+
+/// A Secret with a certificate that Skiff has ordered.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    /// The Secret.
+    pub secret: Object,
+    /// Its `tls.crt`: PEM in base64.
+    pub chain: String,
+    /// The authority that issued it. Older versions did not record one.
+    pub directory: Option<String>,
+    hosts: String,
+    renew_at: Option<Millis>,
+}
+
+impl Stored {
+    /// `None` if the Secret is somebody else's.
+    fn read(secret: &Object) -> Option<Self> {
+        let value = secret.to_value();
+        let annotation = |name: &str| value["metadata"]["annotations"][name].as_str();
+        Some(Self {
+            hosts: annotation(HOSTS)?.to_owned(),
+            directory: annotation(DIRECTORY).map(str::to_owned),
+            renew_at: annotation(RENEW_AT).and_then(Millis::parse),
+            chain: value["data"]["tls.crt"].as_str().unwrap_or("").to_owned(),
+            secret: secret.clone(),
+        })
+    }
+
+    /// Whether it is known to come from another authority.
+    fn is_not_from(&self, directory: &str) -> bool {
+        self.directory.as_ref().is_some_and(|own| own != directory)
+    }
+
+    /// The write that records its authority; `None` if that changes nothing.
+    #[must_use]
+    pub fn with_directory(&self, directory: &str) -> Option<Write> {
+        self.annotated(DIRECTORY, directory)
+    }
+
+    /// The write that moves its renewal; `None` if that changes nothing.
+    #[must_use]
+    pub fn with_renewal(&self, at: Millis) -> Option<Write> {
+        self.annotated(RENEW_AT, &at.rfc3339())
+    }
+
+    fn annotated(&self, name: &str, text: &str) -> Option<Write> {
+        let mut draft = Draft::of(&self.secret);
+        draft.annotate(name, Some(text));
+        draft.write()
+    }
+}
+
 /// A certificate that is to be ordered.
 #[derive(Clone, Debug)]
 pub struct Lacking {
@@ -35,8 +98,19 @@ pub struct Lacking {
     pub hosts: BTreeSet<String>,
     /// Why no authority can be asked for it.
     pub refused: Option<String>,
-    /// Whether there is one that stays in use meanwhile.
-    pub is_renewal: bool,
+    /// The one that stays in use meanwhile.
+    pub stored: Option<Stored>,
+}
+
+impl Lacking {
+    /// The certificate that an order from this authority replaces: one of its own, for one of the same hosts.
+    #[must_use]
+    pub fn replaced(&self, directory: &str) -> Option<&Stored> {
+        let stored = self.stored.as_ref()?;
+        let mut hosts = stored.hosts.split(',');
+        let shares_a_host = hosts.any(|host| self.hosts.contains(host));
+        (shares_a_host && !stored.is_not_from(directory)).then_some(stored)
+    }
 }
 
 /// A certificate with its key, as an authority has given it.
@@ -46,24 +120,26 @@ pub struct Issued {
     pub chain: String,
     /// Its key, as PEM in base64.
     pub key: String,
+    /// The directory URL of the authority.
+    pub directory: String,
     /// When the next one has to be ordered.
     pub renew_at: Millis,
 }
 
-/// The certificates that Ingresses of Skiff's ask for and do not have.
+/// Sorts the certificates into lacking and current ones. One from another authority than `directory` is lacking.
 #[must_use]
-pub fn lacking_certificates(state: &State, now: Millis) -> Vec<Lacking> {
+pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
     let asking: Vec<&Object> = state
         .list(Kind::Ingress, None)
         .filter(|one| asks(one))
         .collect();
     if asking.is_empty() {
-        return Vec::new();
+        return Certificates::default();
     }
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
     // The first Ingress that names a Secret says what is in it, or two would order in turns.
-    let (mut named, mut found) = (BTreeMap::new(), Vec::new());
+    let (mut named, mut found) = (BTreeMap::new(), Certificates::default());
     for ingress in asking {
         let value = ingress.to_value();
         if elsewhere(ingress_class::named(&value), &classes).is_some() {
@@ -78,14 +154,24 @@ pub fn lacking_certificates(state: &State, now: Millis) -> Vec<Lacking> {
             match named.get(&secret) {
                 None if !name.is_empty() => {
                     named.insert(secret.clone(), hosts.clone());
-                    found.extend(lacking(state, (ingress, hosts), secret, now));
+                    let stored = state.get(&secret).and_then(Stored::read);
+                    match stored {
+                        Some(stored) if is_current(&stored, &hosts, directory, now) => {
+                            found.current.push(stored)
+                        }
+                        stored => {
+                            found
+                                .lacking
+                                .push(lacking(state, (ingress, hosts), secret, stored))
+                        }
+                    }
                 }
-                Some(first) if !hosts.is_subset(first) => found.push(Lacking {
+                Some(first) if !hosts.is_subset(first) => found.lacking.push(Lacking {
                     ingress: ingress.clone(),
                     secret,
                     hosts,
                     refused: Some(format!("it is for {}; name another Secret", words(first))),
-                    is_renewal: false,
+                    stored: None,
                 }),
                 Some(_) | None => {}
             }
@@ -99,36 +185,35 @@ fn asks(ingress: &Object) -> bool {
     !is_going && ingress.to_value()["metadata"]["annotations"][ACME] == "true"
 }
 
+fn is_current(
+    stored: &Stored,
+    hosts: &BTreeSet<String>,
+    directory: Option<&str>,
+    now: Millis,
+) -> bool {
+    stored.hosts == words(hosts)
+        && stored.renew_at.is_some_and(|at| now < at)
+        && !directory.is_some_and(|directory| stored.is_not_from(directory))
+}
+
 fn lacking(
     state: &State,
     (ingress, hosts): (&Object, BTreeSet<String>),
     secret: Key,
-    now: Millis,
-) -> Option<Lacking> {
-    let known = state.get(&secret).map(Object::to_value);
-    let annotations = known
-        .as_ref()
-        .map(|known| &known["metadata"]["annotations"]);
-    let is_foreign = annotations.is_some_and(|all| all[HOSTS].is_null());
-    let is_good = |all: &Value| {
-        let renew_at = all[RENEW_AT].as_str().and_then(Millis::parse);
-        all[HOSTS] == words(&hosts) && renew_at.is_some_and(|at| now < at)
-    };
-    if annotations.is_some_and(is_good) {
-        return None;
-    }
-    let refused = if is_foreign {
+    stored: Option<Stored>,
+) -> Lacking {
+    let refused = if stored.is_none() && state.get(&secret).is_some() {
         Some("the Secret is there already, and Skiff has not made it".to_owned())
     } else {
         refusal(state, ingress, &hosts)
     };
-    Some(Lacking {
+    Lacking {
         ingress: ingress.clone(),
         secret,
         hosts,
         refused,
-        is_renewal: known.is_some(),
-    })
+        stored,
+    }
 }
 
 /// Why nobody can be asked for a certificate for these hosts.
@@ -185,6 +270,7 @@ pub fn certificate(
         return None;
     }
     draft.annotate(HOSTS, Some(&words(&lacking.hosts)));
+    draft.annotate(DIRECTORY, Some(&issued.directory));
     draft.annotate(RENEW_AT, Some(&issued.renew_at.rfc3339()));
     draft.value["data"] = json!({"tls.crt": issued.chain, "tls.key": issued.key});
     if known.is_some() {
@@ -213,7 +299,7 @@ mod tests {
             let refused = one.refused.map_or(String::new(), |why| format!(": {why}"));
             format!("{}={}{refused}", one.secret.name, words(&one.hosts))
         };
-        let all = lacking_certificates(&world.state, world.now);
+        let all = certificates(&world.state, Some("ca"), world.now).lacking;
         all.into_iter().map(spell).collect()
     }
 
@@ -227,10 +313,13 @@ mod tests {
         let day = Duration::from_secs(24 * 3600);
         for _ in 0..2 {
             assert_eq!(said(&world), ["web=a.example,b.example"]);
-            let lacking = lacking_certificates(&world.state, world.now).remove(0);
+            let lacking = certificates(&world.state, None, world.now)
+                .lacking
+                .remove(0);
             let issued = Issued {
                 chain: "eA==".to_owned(),
                 key: "eQ==".to_owned(),
+                directory: "ca".to_owned(),
                 renew_at: world.now.after(60 * day),
             };
             let mut stamper = world.stamper();
@@ -249,6 +338,34 @@ mod tests {
             "other hosts, another certificate"
         );
         assert!(said(&world)[1].ends_with("it is for c.example; name another Secret"));
+    }
+
+    #[test]
+    fn only_a_certificate_known_to_be_of_another_authority_is_ordered_again() {
+        let mut world = World::new(1);
+        world.put(ingress(
+            "a",
+            json!([{"hosts": ["a.example"], "secretName": "web"}]),
+        ));
+        world.put(json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "web", "namespace": "d",
+            "annotations": {HOSTS: "a.example", RENEW_AT: "2999-01-01T00:00:00Z"}}}));
+        let of_older_version = certificates(&world.state, Some("ca"), world.now)
+            .current
+            .remove(0);
+        world.apply(
+            of_older_version
+                .with_directory("staging")
+                .into_iter()
+                .collect(),
+        );
+        for unchanged in [Some("staging"), None] {
+            let current = certificates(&world.state, unchanged, world.now).current;
+            assert!(current[0].with_directory("staging").is_none());
+        }
+        let lacking = certificates(&world.state, Some("ca"), world.now)
+            .lacking
+            .remove(0);
+        assert!(lacking.replaced("ca").is_none() && lacking.replaced("staging").is_some());
     }
 
     #[test]

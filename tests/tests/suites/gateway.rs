@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use skiff_tests::acme::{Authority, Fault};
 use skiff_tests::api::{Answer, Call, Connection};
 use skiff_tests::cluster::{Cluster, UP_MAX, free_address};
 use skiff_tests::kubectl::Kubectl;
@@ -23,7 +22,6 @@ const JUDGED_MAX: Duration = Duration::from_secs(60);
 struct Town {
     cluster: Cluster,
     gateway: String,
-    secure: String,
     admin: String,
     access_log: PathBuf,
     runtime: Runtime,
@@ -56,7 +54,6 @@ impl Town {
         Self {
             cluster,
             gateway,
-            secure,
             admin,
             access_log,
             runtime,
@@ -229,90 +226,4 @@ fn a_canary_that_is_well_gets_everything_and_one_that_fails_gets_nothing() {
             described.out
         );
     }
-}
-
-/// The address of the authority that certificates come from.
-fn authority_at(directory: &str, contact: &str, root: &str) -> Value {
-    json!({"metadata": {"name": "skiff-acme"}, "data": {"directory": directory,
-        "contact": contact, "termsOfServiceAgreed": "true", "ca.crt": root}})
-}
-
-#[test]
-fn a_certificate_comes_from_an_authority_whatever_happens_on_the_way() {
-    const CONFIGS: &str = "/api/v1/namespaces/kube-system/configmaps";
-    const SECRET: &str = "/api/v1/namespaces/default/secrets/web-tls";
-    let town = Town::start(&[("web", upstream::saying(200, "web"))]);
-    let api = town.cluster.api();
-    let authority = Authority::start(town.gateway.parse().expect("an address"));
-    let until_said = |reason: &str, words: &str| {
-        wait::until(words, UP_MAX, || {
-            let events = api.get("/api/v1/namespaces/default/events");
-            let all = events["items"].as_array().into_iter().flatten();
-            let mut all = all.filter(|event| event["reason"] == reason);
-            let is_it = |event: &Value| event["message"].as_str().unwrap_or("").contains(words);
-            all.any(is_it).then_some(()).ok_or(events.to_string())
-        });
-    };
-    // Whatever is changed is tried at once.
-    let config = format!("{CONFIGS}/skiff-acme");
-    let set = |directory: &str, contact: &str| {
-        let config = Call::merge(&config, &authority_at(directory, contact, authority.root()));
-        assert_eq!(api.send(&config).status, 200);
-    };
-    let mut web = ingress(&json!({"gateway.skiff.io/acme": "true"}), &[("/", "web")]);
-    web["spec"]["tls"] = json!([{"hosts": ["shop.example"], "secretName": "web-tls"}]);
-    api.create(INGRESSES, &web);
-    until_said(
-        "CertificateFailed",
-        "ConfigMap skiff-acme in kube-system: there is none",
-    );
-    let nobody = format!("https://{}/directory", free_address());
-    api.create(
-        CONFIGS,
-        &authority_at(&nobody, "a@shop.example", authority.root()),
-    );
-    until_said("CertificateFailed", "cannot be asked: Connection refused");
-    authority.set(Some(Fault::RateLimited));
-    set(&authority.directory(), "b@shop.example");
-    until_said(
-        "CertificateFailed",
-        "too many certificates already issued; next attempt in 60 minutes",
-    );
-    assert_eq!(authority.orders(), 0);
-    authority.set(Some(Fault::Unreachable));
-    set(&authority.directory(), "c@shop.example");
-    until_said(
-        "CertificateFailed",
-        "does not find Skiff at shop.example: another answer came",
-    );
-    authority.set(None);
-    set(&authority.directory(), "d@shop.example");
-    until_said(
-        "CertificateIssued",
-        "Secret web-tls has a certificate for shop.example",
-    );
-    let first = api.get(SECRET);
-    assert_eq!(first["type"], "kubernetes.io/tls");
-
-    let due = json!({"metadata": {"annotations": {"gateway.skiff.io/acme-renew-at": "2020-01-01T00:00:00Z"}}});
-    let is_due = || assert_eq!(api.send(&Call::merge(SECRET, &due)).status, 200);
-    authority.forget_accounts();
-    authority.ask_by_alpn(town.secure.parse().expect("an address"));
-    let by_alpn = Call::merge(&config, &json!({"data": {"challenge": "tls-alpn-01"}}));
-    assert_eq!(api.send(&by_alpn).status, 200);
-    is_due();
-    let first = wait::until("another certificate", UP_MAX, || {
-        let now = api.get(SECRET);
-        (now["data"] != first["data"])
-            .then_some(now)
-            .ok_or_else(|| "the first one".to_owned())
-    });
-    authority.set(Some(Fault::RateLimited));
-    is_due();
-    until_said(
-        "CertificateFailed",
-        "the certificate that is there stays in use",
-    );
-    assert_eq!(api.get(SECRET)["data"], first["data"]);
-    assert_eq!(authority.orders(), 3, "nobody was asked again and again");
 }

@@ -2,6 +2,7 @@
 //! each test in a process of its own. Tests in a module named `full` run only with `cargo xtask test --full`.
 
 mod access;
+mod acme;
 mod authority;
 mod autoscaling;
 mod clients;
@@ -27,6 +28,7 @@ mod hosts_single_writer;
 mod hosts_transfers;
 mod identities;
 mod images;
+mod kubeconfig;
 mod kubectl;
 mod kubectl_network;
 mod leaving;

@@ -1,0 +1,91 @@
+//! Why there is no certificate. Each failure becomes an Event, so it names the cause and the remedy.
+
+use std::time::Duration;
+
+use instant_acme::{Error, Problem};
+
+/// A failed step of an order.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    /// The authority was not asked.
+    #[error("{0}")]
+    Refused(String),
+    #[error("ConfigMap skiff-acme in kube-system: {0}")]
+    Settings(String),
+    #[error("no gateway is running that could answer the authority's challenge")]
+    NoGateway,
+    #[error(transparent)]
+    Transient(Transient),
+    /// The authority answered with a problem document that a retry would not change.
+    #[error("the authority refuses: {}", describe(.0))]
+    Rejected(Problem),
+    #[error("the authority could not validate {host}: {why}")]
+    Validation { host: String, why: String },
+    #[error("the authority does not offer this challenge for {0}; set another challenge")]
+    NoChallenge(String),
+    #[error("the order timed out")]
+    TimedOut,
+    #[error("the Secret could not be written")]
+    NotStored,
+    #[error("{0}")]
+    Other(String),
+}
+
+/// A request that may succeed later: a broken connection, a 5xx or a 429.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
+pub(super) struct Transient {
+    pub(super) url: String,
+    pub(super) why: String,
+    pub(super) is_rate_limit: bool,
+    pub(super) retry_after: Option<Duration>,
+}
+
+impl Failure {
+    /// Whether the authority answered with this type of problem (RFC 8555, 6.7).
+    pub(super) fn is(&self, kind: &str) -> bool {
+        matches!(self, Self::Rejected(problem) if is(problem, kind))
+    }
+}
+
+fn is(problem: &Problem, kind: &str) -> bool {
+    let found = problem.r#type.as_deref().unwrap_or_default();
+    found.strip_prefix("urn:ietf:params:acme:error:") == Some(kind)
+}
+
+/// A problem with its subproblems, in one line.
+pub(super) fn describe(problem: &Problem) -> String {
+    let parts = problem.subproblems.iter().map(|part| &part.detail);
+    let details = [&problem.detail].into_iter().chain(parts).flatten();
+    let mut text = details.map(String::as_str).collect::<Vec<_>>().join("; ");
+    if let Some(kind) = &problem.r#type {
+        text = format!("{text} ({kind})");
+    }
+    if is(problem, "externalAccountRequired") {
+        text += "; set externalAccountSecret in the ConfigMap skiff-acme";
+    }
+    text
+}
+
+impl From<Error> for Failure {
+    #[expect(clippy::wildcard_enum_match_arm, reason = "not our enum")]
+    fn from(error: Error) -> Self {
+        match error {
+            // The library has tried other nonces already; a busy authority drops many.
+            Error::Api(problem) if is(&problem, "badNonce") => Self::Transient(Transient {
+                url: String::new(),
+                why: format!("the authority refuses: {}", describe(&problem)),
+                is_rate_limit: false,
+                retry_after: None,
+            }),
+            Error::Api(problem) => Self::Rejected(problem),
+            Error::Other(other) => match other.downcast::<Transient>() {
+                Ok(transient) => Self::Transient(*transient),
+                Err(other) => Self::Other(other.to_string()),
+            },
+            Error::Timeout(_) => Self::TimedOut,
+            Error::Json(why) => Self::Other(format!("the authority's answer is not ACME: {why}")),
+            other => Self::Other(other.to_string()),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! When to retry a request, when to order again after a failure, and when to renew. Pure.
+
+use std::time::Duration;
+
+use skiff_api::Millis;
+
+use super::certificate::Certificate;
+use super::failure::{Failure, Transient};
+
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// How often one request is sent within an order. Other orders wait meanwhile.
+const TRIES_MAX: u32 = 4;
+/// The longest `Retry-After` that is waited for within an order. A longer one postpones the order.
+const WAIT_MAX: Duration = MINUTE;
+
+/// The pause after a first failed order; it doubles with each further one. Authorities allow five failures for a
+/// host in an hour.
+const PAUSE_FIRST: Duration = Duration::from_secs(300);
+/// The longest pause without a valid certificate: a host whose DNS record is fixed at last gets one the same day.
+const PAUSE_MAX: Duration = Duration::from_secs(12 * 3600);
+
+/// The time between two requests for renewal information, unless the authority names one (RFC 9773, 4.3.3).
+pub(super) const CHECK_DEFAULT: Duration = Duration::from_secs(6 * 3600);
+/// The same after a request that failed.
+pub(super) const CHECK_AFTER_FAILURE: Duration = HOUR;
+
+/// The failures in a row of one request within an order.
+#[derive(Default)]
+pub(super) struct Retries {
+    url: String,
+    failures: u32,
+}
+
+impl Retries {
+    /// How long to wait before the request is sent again; `None` to give up.
+    pub(super) fn delay(&mut self, failed: &Transient) -> Option<Duration> {
+        if self.url != failed.url {
+            (self.url, self.failures) = (failed.url.clone(), 0);
+        }
+        self.failures += 1;
+        let backoff = Duration::from_secs(2_u64.saturating_pow(self.failures - 1));
+        let delay = backoff.max(failed.retry_after.unwrap_or_default());
+        (self.failures < TRIES_MAX && delay <= WAIT_MAX).then_some(delay)
+    }
+}
+
+/// The pause after a failed order that follows `earlier` failed ones. `remaining` is the life that the certificate in
+/// use has left: a quarter of it at most is spent waiting, unless the authority demands more.
+pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duration {
+    let longest = match remaining.is_zero() {
+        true => PAUSE_MAX,
+        false => (remaining / 4).clamp(PAUSE_FIRST, DAY),
+    };
+    let backoff = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(earlier));
+    let Failure::Transient(failed) = why else {
+        return backoff.min(longest);
+    };
+    let least = if failed.is_rate_limit {
+        HOUR
+    } else {
+        PAUSE_FIRST
+    };
+    match failed.retry_after {
+        Some(demanded) => backoff.min(longest).max(demanded),
+        None => backoff.max(least).min(longest),
+    }
+}
+
+/// When a new certificate is renewed if the authority suggests nothing: after two thirds of its life.
+pub(super) fn default_renewal(certificate: &Certificate, now: Millis) -> Millis {
+    let due = certificate.not_before.after(certificate.lifetime() / 3 * 2);
+    // Backdating or a wrong clock must not make orders follow each other without a pause.
+    due.max(now.after(MINUTE))
+}
+
+/// When a certificate is renewed within the authority's window (RFC 9773, 4.2); `None` if the window is invalid.
+/// The time is random but fixed for a certificate, so that the same window causes no further write.
+pub(super) fn suggested_renewal(
+    certificate: &Certificate,
+    (start, end): (Millis, Millis),
+) -> Option<Millis> {
+    let offset = end.since(start) / 256 * u32::from(certificate.random);
+    let latest = certificate.not_after.before(certificate.lifetime() / 10);
+    (start < end).then(|| start.after(offset).min(latest))
+}
+
+/// How long after its issue a certificate's renewal information is first requested. Not at once: an authority whose
+/// windows all lie in the past would have it renewed without end.
+pub(super) fn first_check(certificate: &Certificate) -> Duration {
+    (certificate.lifetime() / 10).clamp(MINUTE, CHECK_DEFAULT)
+}
+
+/// The time until the next request for renewal information, given the authority's `Retry-After`.
+pub(super) fn next_check(retry_after: Duration) -> Duration {
+    retry_after.clamp(MINUTE, DAY)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn transient(url: &str, is_rate_limit: bool, retry_after: Option<u64>) -> Transient {
+        Transient {
+            url: url.to_owned(),
+            why: String::new(),
+            is_rate_limit,
+            retry_after: retry_after.map(Duration::from_secs),
+        }
+    }
+
+    #[test]
+    fn each_request_is_retried_a_few_times_and_no_sooner_than_demanded() {
+        let mut retries = Retries::default();
+        let failures = [
+            ("order", None, Some(1)),
+            ("order", Some(30), Some(30)),
+            ("order", Some(0), Some(4)),
+            ("download", None, Some(1)),
+            ("download", Some(61), None),
+            ("download", None, Some(4)),
+            ("download", None, None),
+        ];
+        for (url, retry_after, expected) in failures {
+            let delay = retries.delay(&transient(url, false, retry_after));
+            assert_eq!(delay, expected.map(Duration::from_secs));
+        }
+    }
+
+    #[test]
+    fn pauses_grow_to_a_day_and_shrink_as_the_certificate_runs_out() {
+        let http = |is_limit, after| Failure::Transient(transient("", is_limit, after));
+        let cases = [
+            (0, Failure::TimedOut, Duration::ZERO, 5),
+            (2, Failure::TimedOut, Duration::ZERO, 20),
+            (u32::MAX, Failure::TimedOut, Duration::ZERO, 720),
+            (9, Failure::TimedOut, 30 * DAY, 1440),
+            (9, Failure::TimedOut, 8 * HOUR, 120),
+            (9, Failure::TimedOut, MINUTE, 5),
+            (0, http(false, Some(5)), 30 * DAY, 5),
+            (0, http(true, None), 30 * DAY, 60),
+            (0, http(true, None), HOUR, 15),
+            (0, http(true, Some(600)), 30 * DAY, 10),
+            (0, http(true, Some(7200)), HOUR, 120),
+        ];
+        for (earlier, why, remaining, minutes) in cases {
+            let found = pause(earlier, &why, remaining);
+            assert_eq!(found, minutes * MINUTE, "{earlier} {why:?} {remaining:?}");
+        }
+    }
+
+    #[test]
+    fn renewal_follows_the_window_but_comes_before_the_expiry() {
+        let day = |number: u32| Millis(0).after(number * DAY);
+        let certificate = Certificate {
+            not_before: day(0),
+            not_after: day(90),
+            id: None,
+            public_key: Vec::new(),
+            random: 128,
+        };
+        assert_eq!(default_renewal(&certificate, day(0)), day(60));
+        assert!(default_renewal(&certificate, day(99)) > day(99));
+        let cases = [((10, 12), Some(11)), ((95, 97), Some(81)), ((12, 12), None)];
+        for ((start, end), expected) in cases {
+            let found = suggested_renewal(&certificate, (day(start), day(end)));
+            assert_eq!(found, expected.map(day));
+        }
+    }
+}
