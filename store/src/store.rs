@@ -83,6 +83,8 @@ pub struct StoreConfig {
     pub on_fatal: OnFatal,
     /// For simulations: what election time-outs are made from, instead of chance.
     pub elections: Option<ElectionSeed>,
+    /// One step of Raft's clock. Heartbeats and election timeouts are multiples of it.
+    pub tick: std::time::Duration,
 }
 
 impl StoreConfig {
@@ -116,6 +118,7 @@ impl StoreConfig {
             outbound: Arc::new(Alone),
             on_fatal: abort_on_fatal(),
             elections: None,
+            tick: crate::raft::TICK,
         }
     }
 }

@@ -22,11 +22,11 @@ use super::lane::Lane;
 use super::queue::Queue;
 use super::{MEMBER, MESSAGES_PATH, chain};
 
-/// The first wait before a member is dialled again; doubled each time…
+/// The wait after a first attempt that failed; doubled each time…
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
 /// …up to this: a server that comes back is found within a second.
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
-/// A connection that held so long was a good one: the waits begin anew.
+/// A connection that lasted so long is dialled again at once: the election timeout is running.
 pub(super) const STEADY: Duration = Duration::from_secs(2);
 /// A server that joined just now may be turned away until everybody knows it; after so many times
 /// in a row it is no accident.
@@ -69,21 +69,21 @@ impl Link {
     }
 
     async fn keep_connected(&self, group: &dyn Group) {
-        let (mut wait, mut failures, mut refusals) = (BACK_OFF_MIN, 0_u32, 0_u32);
+        let (mut wait, mut failures, mut refusals) = (Duration::ZERO, 0_u32, 0_u32);
         loop {
             let begun = Instant::now();
             let ended = self.send_messages(group).await;
             self.queue.clear();
             group.report_unreachable(self.member);
-            if begun.elapsed() >= STEADY {
-                (wait, failures) = (BACK_OFF_MIN, 0);
+            wait = back_off(wait, begun.elapsed());
+            if wait.is_zero() {
+                failures = 0;
             }
             let refused = matches!(ended, Ended::Refused(_));
             refusals = if refused { refusals + 1 } else { 0 };
             failures += 1;
             self.complain(&ended, failures, refusals);
             tokio::time::sleep(wait).await;
-            wait = (wait * 2).min(BACK_OFF_MAX);
         }
     }
 
@@ -154,6 +154,14 @@ impl Link {
     }
 }
 
+/// The wait before the next attempt, from the last wait and from how long the last attempt lasted.
+fn back_off(last: Duration, lasted: Duration) -> Duration {
+    if lasted >= STEADY {
+        return Duration::ZERO;
+    }
+    (last * 2).clamp(BACK_OFF_MIN, BACK_OFF_MAX)
+}
+
 fn messages(queue: Arc<Queue>, over: CancellationToken) -> Body {
     Body::from_stream(stream::unfold((queue, over), |(queue, over)| async move {
         let batch = tokio::select! {
@@ -184,4 +192,19 @@ pub(super) async fn text_of(body: Incoming) -> String {
     let collected = Limited::new(body, WHY_BYTES_MAX).collect().await;
     let bytes = collected.map(|whole| whole.to_bytes()).unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steady_connection_is_dialled_again_at_once_and_others_ever_later() {
+        for (last, lasted, expected) in
+            [(1000, 2000, 0), (0, 1, 50), (50, 1999, 100), (800, 1, 1000)]
+        {
+            let [last, lasted, expected] = [last, lasted, expected].map(Duration::from_millis);
+            assert_eq!(back_off(last, lasted), expected);
+        }
+    }
 }

@@ -16,7 +16,7 @@ use self::disk_watch::{DiskWatch, Trouble};
 use super::inbox::{ChangeRequest, Inbox, Mail, Proposal, TransferRequest};
 use super::node::{Decided, Node, Turn};
 use super::reads::Reads;
-use super::{Job, OnFatal, Outbound, Shared, TICK, spawn_vital};
+use super::{Job, OnFatal, Outbound, Shared, spawn_vital};
 use crate::log::LogView;
 use crate::store::{ChangeError, ProposeError};
 
@@ -47,6 +47,7 @@ pub(crate) struct Driver {
     pub(crate) fatal: OnFatal,
     /// A number that this member has in no other life.
     pub(crate) life: u64,
+    pub(crate) tick: Duration,
 }
 
 /// A driver at work.
@@ -79,12 +80,13 @@ impl Driver {
     /// A driver that is stepped by hand.
     pub(super) fn begin(self, now: Instant) -> Running {
         let reads = Reads::new(self.node.member(), self.life);
+        let next_tick = now + self.tick;
         Running {
             driver: self,
             reads,
             waiting: VecDeque::new(),
             changing: None,
-            next_tick: now + TICK,
+            next_tick,
             led_at: now,
             disk: DiskWatch::default(),
             stop_at: None,
@@ -231,11 +233,11 @@ impl Running {
         let mut ticks = 0;
         while self.next_tick <= now && ticks < TICKS_IN_A_ROW {
             self.driver.node.tick();
-            self.next_tick += TICK;
+            self.next_tick += self.driver.tick;
             ticks += 1;
         }
         if self.next_tick <= now {
-            self.next_tick = now + TICK;
+            self.next_tick = now + self.driver.tick;
         }
     }
 

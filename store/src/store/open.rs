@@ -300,6 +300,7 @@ pub(crate) fn connect(
             applier: applier_entries,
             fatal,
             life: config.elections.map_or_else(rand::random, |seed| seed.0),
+            tick: config.tick,
         },
         applier,
         keeper: keeper_part,

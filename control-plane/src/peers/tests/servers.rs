@@ -36,6 +36,7 @@ struct Server {
 
 struct Cluster {
     pki: Pki,
+    tick: Option<Duration>,
     listed: watch::Sender<Arc<Members>>,
     machines: Vec<Machine>,
     servers: BTreeMap<u64, Server>,
@@ -43,6 +44,11 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
+        Self::start_with(None).await
+    }
+
+    /// With another step of Raft's clock, if one is given.
+    async fn start_with(tick: Option<Duration>) -> Self {
         let mut machines = Vec::new();
         for id in 1..=3 {
             let nowhere: SocketAddr = "127.0.0.1:1".parse().unwrap();
@@ -58,6 +64,7 @@ impl Cluster {
         let listed = watch::Sender::new(Arc::new(members.collect()));
         let mut cluster = Self {
             pki: pki(),
+            tick,
             listed,
             machines,
             servers: BTreeMap::new(),
@@ -89,7 +96,7 @@ impl Cluster {
             }
             publisher.take(state, news);
         });
-        let config = StoreConfig {
+        let mut config = StoreConfig {
             founders: vec![1, 2, 3],
             disk: Arc::new(machine.disk.clone()),
             checkpoints: Box::new(machine.checkpoints.clone()),
@@ -97,6 +104,7 @@ impl Cluster {
             outbound: Arc::new(peers.clone()),
             ..StoreConfig::new(Path::new("/store"), id, StorageKey::simulated(1))
         };
+        config.tick = self.tick.unwrap_or(config.tick);
         let store = tokio::task::spawn_blocking(move || Store::open(config, on_applied));
         let store = store.await.unwrap().unwrap();
         hub.begin_at(store.state().revision());
@@ -269,7 +277,9 @@ async fn any_server_takes_writes_and_reads_what_another_took() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn broken_connections_heal_without_an_election() {
-    let cluster = Cluster::start().await;
+    // Each cut costs six TLS handshakes, here all on one runtime. On a busy machine they can take longer than the
+    // real election timeout, which Raft's own thread goes on counting; then the leader rightly steps down.
+    let cluster = Cluster::start_with(Some(Duration::from_millis(300))).await;
     let leader = cluster.leader().await;
     let first = &cluster.servers[&leader].store;
     first.propose(vec![namespace()]).await.unwrap();
