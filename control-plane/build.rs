@@ -11,8 +11,9 @@ fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed={ARCHIVED}");
     let archived = fs::read_to_string(ARCHIVED).unwrap_or_default();
-    // A development build holds changes that no commit has, and each commit would build it again.
-    let is_release = env::var("PROFILE").as_deref() == Ok("release");
+    println!("cargo:rerun-if-env-changed=CI");
+    // A developer's build holds changes that no commit has, and each commit would build it again.
+    let is_release = env::var("PROFILE").as_deref() == Ok("release") || env::var_os("CI").is_some();
     let commit = match archived.trim() {
         line if !line.starts_with('$') => Some(line.to_owned()),
         _ if is_release => of_checkout(),

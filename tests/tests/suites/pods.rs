@@ -184,7 +184,8 @@ fn replace_and_patch_win_against_controllers() {
 fn the_version_names_its_commit() {
     let version = Cluster::server().api().get("/version");
     assert!(text(&version["gitVersion"]).contains("+skiff."));
-    if skiff_tests::skiff::root().join(".git").exists() {
+    // Only release builds and those on CI record the commit.
+    if std::env::var_os("CI").is_some() && skiff_tests::skiff::root().join(".git").exists() {
         assert_eq!(text(&version["gitCommit"]).len(), 40, "{version}");
         assert_eq!(version["gitTreeState"], "clean");
         assert!(text(&version["buildDate"]).starts_with("20"), "{version}");
