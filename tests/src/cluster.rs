@@ -113,6 +113,14 @@ impl Cluster {
         )
     }
 
+    /// One server on the data directory of an existing cluster, which has its address ranges already.
+    #[must_use]
+    pub fn server_on_stored(data: &Path) -> Self {
+        // It names the address that the server had before; the harness waits for the new one.
+        fs::remove_file(data.join("admin.kubeconfig")).unwrap_or_default();
+        Self::server_in(data)
+    }
+
     /// `skiff dev` with some nodes.
     #[must_use]
     pub fn dev(nodes: usize) -> Self {

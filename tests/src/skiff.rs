@@ -1,7 +1,20 @@
 //! Running the built `skiff` as a person would: arguments in; exit code and text out.
 
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+
+thread_local! {
+    static OTHER_BINARY: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
+}
+
+/// Runs `work` with another version of Skiff as this thread's [`binary`].
+pub fn with_binary<T>(path: &Path, work: impl FnOnce() -> T) -> T {
+    let before = OTHER_BINARY.replace(Some(path.to_owned()));
+    let outcome = work();
+    OTHER_BINARY.set(before);
+    outcome
+}
 
 /// The binary under test: `$SKIFF_BIN`, or the one that was built with the tests.
 ///
@@ -9,6 +22,9 @@ use std::process::{Command, Output};
 /// If there is none; `cargo xtask test` builds it.
 #[must_use]
 pub fn binary() -> PathBuf {
+    if let Some(other) = OTHER_BINARY.with_borrow(Clone::clone) {
+        return other;
+    }
     let built = || root().join("target/debug/skiff");
     let path = std::env::var_os("SKIFF_BIN").map_or_else(built, PathBuf::from);
     assert!(

@@ -60,13 +60,14 @@ pub(crate) fn spark() -> Done {
     install("spark", &script)
 }
 
-/// QEMU, and a kernel with NFS for it.
+/// QEMU, and a kernel with NFS for it. A guest runs this machine's programs, systemd among them.
 pub(crate) fn guest() -> Done {
     if !cfg!(target_arch = "x86_64") {
         return Err(Failure::Missing("the guest's kernel is for x86-64".into()));
     }
     tools::installed("qemu-system-x86_64", "qemu-system-x86")?;
     tools::installed("depmod", "kmod")?;
+    tools::installed("systemctl", "systemd")?;
     install(
         "guest",
         include_str!("../../tests/clients/guest/install.sh"),

@@ -2,11 +2,14 @@
 //! a registry and a firewall. Packages are only unpacked, so the machine's own programs and services stay as they are.
 
 use crate::clients::install;
-use crate::shell::{Done, Failure};
+use crate::shell::{self, Done, Failure};
 use crate::tools;
 
 /// Defines `unpack SUITE PACKAGE…`.
 const UNPACK: &str = include_str!("unpack.sh");
+
+/// The commit of the last release.
+const PREVIOUS: &str = "5d3b3d4";
 
 /// dockerd and containerd of a Debian suite, in `docker-NAME/bin`. They use the machine's runc, since a newer one
 /// needs a newer libc.
@@ -51,4 +54,17 @@ pub(crate) fn minio() -> Done {
     let script = r#"micromamba create -qy -p "$PWD/env" -c conda-forge minio-server
         ln -s env/bin"#;
     install("minio", script)
+}
+
+/// `previous/skiff`: the last release, built from this repository's history.
+pub(crate) fn previous_skiff() -> Done {
+    let script = format!(
+        r#"git -C {:?} archive --prefix source/ {PREVIOUS} >source.tar
+        tar -xf source.tar
+        (cd source && CARGO_PROFILE_DEV_DEBUG=false cargo build --quiet --locked --target-dir target)
+        mv source/target/debug/skiff .
+        rm -r source source.tar"#,
+        shell::root()
+    );
+    install("previous", &script)
 }

@@ -58,6 +58,8 @@ pub(crate) enum Need {
     Registry,
     /// The firewall ufw.
     Ufw,
+    /// The previous release of Skiff, to upgrade from.
+    Previous,
     /// nginx, to be measured against.
     Nginx,
     /// `HAProxy`, to be measured against.
@@ -91,6 +93,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::S3 => counterparts::minio(),
         Need::Registry => counterparts::registry(),
         Need::Ufw => counterparts::ufw(),
+        Need::Previous => counterparts::previous_skiff(),
         Need::Nginx => installed("nginx", "nginx-light"),
         Need::Haproxy => installed("haproxy", "haproxy"),
     }

@@ -16,6 +16,7 @@ mod faults_input;
 mod faults_server;
 mod fencing;
 mod first_steps;
+mod formats;
 mod full;
 mod gateway;
 mod gateway_agent;

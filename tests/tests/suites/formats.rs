@@ -1,0 +1,156 @@
+//! What released versions have stored opens whole: data directories, cluster backups and volume archives.
+//! `tests/formats/make.sh` had those versions write the files.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use skiff_tests::cluster::{Cluster, UP_MAX, items, text};
+use skiff_tests::given::{self, BUSYBOX};
+use skiff_tests::skiff::{binary, root, run};
+use tempfile::TempDir;
+
+#[test]
+fn format_2_opens_whole() {
+    opens_whole(2);
+}
+
+#[test]
+fn format_8_opens_whole() {
+    opens_whole(8);
+}
+
+fn unpack(format: u16) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = root().join(format!("tests/formats/format-{format}.tar.gz"));
+    let mut tar = Command::new("tar");
+    run(tar.arg("-xf").arg(archive).arg("-C").arg(folder.path())).ok();
+    folder
+}
+
+fn opens_whole(format: u16) {
+    let folder = unpack(format);
+    let mut restore = Command::new(binary());
+    restore.args(["cluster", "restore", "backup", "--data-dir", "from-backup"]);
+    run(restore.current_dir(folder.path())).ok();
+    for (data, expected) in [
+        ("plain", "backup.json"),
+        ("restored", "restored.json"),
+        ("from-backup", "backup.json"),
+    ] {
+        println!("format {format}: {data}");
+        let expected = fs::read(folder.path().join(expected)).unwrap();
+        let expected: Value = serde_json::from_slice(&expected).unwrap();
+        let mut cluster = Cluster::server_on_stored(&folder.path().join(data));
+        assert_has_all(&cluster, &expected);
+        let deleted = cluster.skiff("get configmap deleted --namespace old");
+        assert_eq!(deleted.code == 0, data != "restored", "{deleted:?}");
+
+        // The newest kinds can be written, and what this version has added opens as well.
+        let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole",
+            "metadata": {"name": "new"}});
+        let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+        skiff_tests::wait::until("the newest format is on", UP_MAX, || {
+            let file = cluster.file("role.json", &role.to_string());
+            cluster.skiff(&format!("apply -f {file}")).result()
+        });
+        assert!(cluster.server.terminate(UP_MAX).success());
+        cluster.restart_server();
+        assert_has_all(&cluster, &expected);
+        assert_eq!(
+            cluster.api().get(&format!("{roles}/new"))["kind"],
+            "ClusterRole"
+        );
+    }
+}
+
+/// Every object is there, with all that it had apart from what controllers keep up to date.
+fn assert_has_all(cluster: &Cluster, expected: &Value) {
+    assert!(items(expected).count() > 15, "{expected}");
+    let api = cluster.api();
+    let mut discovered = BTreeMap::new();
+    // Join tokens expire, and a restore revokes them.
+    for old in items(expected).filter(|old| old["type"] != "bootstrap.kubernetes.io/token") {
+        let (version, meta) = (text(&old["apiVersion"]), &old["metadata"]);
+        let prefix = if version == "v1" { "api" } else { "apis" };
+        let mut path = format!("/{prefix}/{version}");
+        let resources = discovered.entry(version).or_insert_with(|| api.get(&path));
+        let mut resources = resources["resources"].as_array().unwrap().iter();
+        let is_its = |one: &&Value| one["kind"] == old["kind"] && !text(&one["name"]).contains('/');
+        let resource = text(&resources.find(is_its).unwrap()["name"]);
+        if let Some(namespace) = meta["namespace"].as_str() {
+            path += &format!("/namespaces/{namespace}");
+        }
+        path += &format!("/{resource}/{}", text(&meta["name"]));
+        let mut old = old.clone();
+        old.as_object_mut().unwrap().remove("status");
+        let meta = old["metadata"].as_object_mut().unwrap();
+        meta.remove("resourceVersion");
+        // These hold the server's address, which is another in this test.
+        let name = text(&meta["name"]);
+        if name == "skiff-servers" || name == "kubernetes" && old["kind"] != "Service" {
+            continue;
+        }
+        assert_contains(&api.get(&path), &old, &path);
+    }
+}
+
+/// A newer version may add fields, but loses and changes none.
+fn assert_contains(new: &Value, old: &Value, path: &str) {
+    if let Some(fields) = old.as_object() {
+        assert!(new.is_object(), "{path}: {new}");
+        for (key, value) in fields {
+            assert_contains(&new[key], value, &format!("{path}.{key}"));
+        }
+    } else if let Some(list) = old.as_array() {
+        for (index, value) in list.iter().enumerate() {
+            assert_contains(&new[index], value, &format!("{path}[{index}]"));
+        }
+    } else {
+        assert_eq!(new, old, "{path}");
+    }
+}
+
+#[test]
+fn a_volume_archive_of_format_8_is_restored_whole() {
+    let folder = unpack(8);
+    let cluster = Cluster::with_agents(1);
+    cluster.engine.busybox_image(BUSYBOX);
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    let (api, namespace) = (cluster.api(), "/api/v1/namespaces/default");
+    api.create(&format!("{namespace}/persistentvolumeclaims"), &claim);
+    let (archive, node) = (folder.path().join("volume.tar"), &cluster.prefix);
+    let restore = format!("--from {} --node {node}-1", archive.display());
+    cluster
+        .skiff(&format!("volume restore data {restore}"))
+        .ok();
+
+    let mut pod = given::pod("reader", given::FOREVER);
+    pod["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+    pod["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/data"}]);
+    api.create(&format!("{namespace}/pods"), &pod);
+    let pod = cluster.wait_for_pods("default", "app=reader", 1).remove(0);
+    let container = cluster.containers_of(&pod).remove(0);
+    let source = r#"{{range .Mounts}}{{if eq .Destination "/data"}}{{.Source}}{{end}}{{end}}"#;
+    let data = cluster.engine.inspect(&container, source);
+    let data = Path::new(&data);
+
+    let read = |name: &str| fs::read_to_string(data.join(name)).unwrap();
+    let numbers: Vec<String> = (1..=20_000).map(|number| format!("{number}\n")).collect();
+    assert_eq!(read("numbers"), numbers.concat());
+    let meta = fs::metadata(data.join("numbers")).unwrap();
+    assert_eq!(
+        (meta.uid(), meta.gid(), meta.mode() & 0o777),
+        (70, 71, 0o640)
+    );
+    assert_eq!(read("a b/ü.txt"), "hello\n");
+    assert_eq!(
+        fs::read_link(data.join("link")).unwrap(),
+        Path::new("a b/ü.txt")
+    );
+    assert!(data.join("empty").is_dir());
+}

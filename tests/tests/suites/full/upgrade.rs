@@ -1,0 +1,106 @@
+//! A live cluster of three servers and three nodes is upgraded from the last release, one process at a time and under
+//! writes. Nothing that was acknowledged is lost, no container restarts, and the old command line goes on working.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use skiff_tests::clients::installed;
+use skiff_tests::cluster::{Cluster, PODS_MAX, UP_MAX};
+use skiff_tests::dockerd::Version;
+use skiff_tests::hosts::Hosts;
+use skiff_tests::skiff::with_binary;
+use skiff_tests::world::{Asker, EVERYWHERE, PORT, World, echo};
+use skiff_tests::writers::Writers;
+use skiff_tests::{given, wait};
+
+const HOSTS: usize = 3;
+const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
+
+#[test]
+fn a_live_cluster_is_upgraded_from_the_last_release() {
+    let previous = installed("previous/skiff");
+    let mut world = with_binary(&previous, old_cluster);
+    let containers = running(&world);
+    let servers: Vec<_> = (0..HOSTS).map(|at| world.cluster.identity_of(at)).collect();
+    let writers = Writers::start_over(&servers, 2, "upgrade");
+    assert_works(&world, &writers);
+
+    let leader = world.cluster.leader();
+    for server in (0..HOSTS).filter(|at| *at != leader).chain([leader]) {
+        assert!(world.cluster.process(server).terminate(UP_MAX).success());
+        world.cluster.start_server_again(server);
+        world.cluster.wait_for_server(server);
+        assert_works(&world, &writers);
+    }
+    for node in 0..HOSTS {
+        world.cluster.agent(&format!("n{node}")).terminate(UP_MAX);
+        world.start_agent(node, &[]);
+        world.cluster.wait_for_nodes(HOSTS);
+        assert_works(&world, &writers);
+    }
+
+    world.cluster.wait_until_all_agree(&writers.stop());
+    with_binary(&previous, || {
+        world
+            .cluster
+            .skiff("scale deployment/web --replicas 6")
+            .ok()
+    });
+    world.cluster.wait_for_pods("default", "app=web", 6);
+    assert!(running(&world).is_superset(&containers));
+    let pod = world.pod("default", "p0");
+    assert_eq!(pod.shell("cat /data/word").unwrap().trim(), "kept");
+}
+
+/// A pod on each node behind the Service `echo`, the first with data on a claim, and a Deployment.
+fn old_cluster() -> World {
+    let cluster = Cluster::servers_on(Hosts::new(HOSTS));
+    // The last release has no pod network on Docker 28.
+    let mut world = World::with_engines(cluster, &[Version::V26; HOSTS]);
+    (0..HOSTS).for_each(|node| world.start_agent(node, &[]));
+    world.cluster.wait_for_nodes(HOSTS);
+    let (api, core) = (world.cluster.api(), "/api/v1/namespaces/default");
+    let claim = json!({"metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}});
+    api.create(&format!("{core}/persistentvolumeclaims"), &claim);
+    let mut first = echo("p0");
+    let spec = &mut first["spec"];
+    spec["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
+    spec["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/data"}]);
+    spec["nodeSelector"] = json!({"kubernetes.io/hostname": "n0"});
+    api.create(&format!("{core}/pods"), &first);
+    for node in 1..HOSTS {
+        world.create_pod("default", node, echo(&format!("p{node}")));
+    }
+    let service = json!({"metadata": {"name": "echo"},
+        "spec": {"selector": {EVERYWHERE.0: EVERYWHERE.1}, "ports": [{"port": PORT}]}});
+    api.create(&format!("{core}/services"), &service);
+    api.create(DEPLOYMENTS, &given::deployment("web", 3, given::FOREVER));
+    world.cluster.wait_for_pods("default", "app=web", 3);
+    world.pods()[0].shell("echo kept >/data/word").unwrap();
+    world
+}
+
+fn running(world: &World) -> BTreeSet<String> {
+    let on_node = |node| world.engine(node).containers(&[], false);
+    (0..HOSTS).flat_map(on_node).collect()
+}
+
+/// Writes are acknowledged, the server reaches each agent, and pods reach each other, also by a Service's name.
+fn assert_works(world: &World, writers: &Writers) {
+    let before = writers.count();
+    wait::until("more writes are acknowledged", UP_MAX, || {
+        let count = writers.count();
+        (count > before + 20).then_some(()).ok_or(count.to_string())
+    });
+    let pods = world.pods();
+    for (from, to) in pods.iter().zip(pods.iter().cycle().skip(1)) {
+        wait::until("the agent answers", UP_MAX, || {
+            world.cluster.skiff(&format!("logs {}", from.name)).result()
+        });
+        for host in [to.address.as_str(), "echo"] {
+            let url = format!("http://{host}:{PORT}/cgi-bin/name");
+            wait::until(&url, PODS_MAX, || world.curl(Asker::Pod(from), &url).said());
+        }
+    }
+}
