@@ -194,6 +194,13 @@ impl<'a> Budgets<'a> {
         Ok(())
     }
 
+    /// The budgets that evictions were taken from.
+    pub(crate) fn taken(&self) -> impl Iterator<Item = &skiff_api::Key> {
+        let budgets = self.read.values().flatten();
+        let taken = budgets.filter(|budget| !budget.evicted.is_empty());
+        taken.map(|budget| budget.object.key())
+    }
+
     /// Groups the write that deletes all pods taken with a write to each of their budgets.
     pub(crate) fn charge(self, deletion: Write, now: Millis) -> Write {
         let budgets = self.read.into_values().flatten();

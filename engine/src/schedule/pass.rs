@@ -60,6 +60,10 @@ struct Pass<'a> {
     /// The claims whose node was selected in this pass.
     selected: BTreeSet<Key>,
     victims: usize,
+    /// The disruption budgets that this pass writes to.
+    charged: BTreeSet<Key>,
+    /// A group of writes will be refused, since it is the second for one budget. Nothing may be decided on top of it.
+    has_conflict: bool,
 }
 
 impl Cluster {
@@ -91,8 +95,14 @@ impl Cluster {
             held: Vec::new(),
             selected: BTreeSet::new(),
             victims: 0,
+            charged: BTreeSet::new(),
+            has_conflict: false,
         };
         for unit in units(pass.cluster, batch) {
+            if pass.has_conflict {
+                pods(&unit).for_each(|pod| pass.cluster.queue.add(pod.clone()));
+                continue;
+            }
             // Room is held against equal and lower priorities only, and not against the pod itself.
             let lowest = priority(&unit);
             while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)

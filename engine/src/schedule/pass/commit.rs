@@ -70,6 +70,9 @@ impl Pass<'_> {
         let Preemption {
             budgets, victims, ..
         } = preemption;
+        for budget in budgets.taken() {
+            self.has_conflict |= !self.charged.insert(budget.clone());
+        }
         let (state, mut writes) = (self.snapshot.state, Vec::new());
         for Nomination { pod, slot, why } in &nominations {
             let node = &self.cluster.node(*slot).name;
