@@ -116,8 +116,8 @@ impl PeerFault {
             ),
             Self::ContainersBlocked => format!(
                 "Pods cannot reach pods on {peers}: packets for its containers are dropped before routing. \
-                 Docker 28 and later adds such rules (`iptables -t raw -S PREROUTING` there lists them). Drain \
-                 that node and restart its agent, which recreates the network without them, or set \
+                 Docker 28 and later adds such rules (`iptables -t raw -S PREROUTING` there lists them). The \
+                 agent there should keep an accept rule ahead of them: read its log, or set \
                  allow-direct-routing in its /etc/docker/daemon.json."
             ),
             Self::LargePacketsDropped => format!(
