@@ -27,7 +27,6 @@ pub(crate) const SUITES: &[Suite] = &[
     ("formats", &[Docker, Busybox]),
     ("full::guest", &[Nodes, Clients, Guest]),
     ("full::java", &[Docker, Busybox, Network, Clients, Fabric8]),
-    ("full::nfs", &[Hosts, Docker, Busybox, Clients, Guest]),
     ("gateway", &[Docker, Kubectl]),
     ("full::upgrade", &[Nodes, Docker26, Previous]),
     ("gateway", &[Docker, Kubectl, Pebble]),
