@@ -6,7 +6,6 @@
 //! pods and their NetworkPolicies have no influence on the result.
 
 mod fault;
-mod icmp;
 mod monitor;
 mod probe;
 mod round;

@@ -18,6 +18,7 @@ pub mod catalog;
 pub mod check;
 pub mod dns;
 pub mod follow;
+mod icmp;
 pub mod ping;
 pub mod routes;
 pub mod rules;

@@ -9,14 +9,13 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto, socket_with};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-const ECHO_REQUEST: u8 = 8;
-const ECHO_REPLY: u8 = 0;
+use crate::icmp;
 
 /// Requests to an address that does not answer, spread over the time limit.
 const ATTEMPTS: u32 = 2;
 
-/// Identifier, sequence number and payload of a request, which its reply repeats.
-type Token = [u8; 12];
+/// The identifier and sequence number of a request, which its reply repeats.
+type Token = (u16, u16);
 
 /// Returns the addresses that answer within `limit`, as soon as all have.
 ///
@@ -36,7 +35,7 @@ pub async fn ping(
     // A raw socket takes the same system calls as a UDP socket.
     let socket = UdpSocket::from_std(raw.into())?;
     let token: Token = rand::random();
-    let (request, mut silent) = (request(&token), addresses.clone());
+    let (request, mut silent) = (icmp::request(token.0, token.1, 0), addresses.clone());
     for _ in 0..ATTEMPTS {
         let attempt = async {
             for address in &silent {
@@ -48,7 +47,7 @@ pub async fn ping(
                 let length = socket.recv(&mut packet).await?;
                 if let Some(sender) = packet
                     .get(..length)
-                    .and_then(|packet| sender(packet, &token))
+                    .and_then(|packet| sender(packet, token))
                 {
                     silent.remove(&sender);
                 }
@@ -60,24 +59,11 @@ pub async fn ping(
     Ok(addresses - &silent)
 }
 
-/// An echo request (RFC 792).
-fn request(token: &Token) -> Vec<u8> {
-    let words = token.as_chunks().0.iter().chain([&[ECHO_REQUEST, 0]]);
-    let checksum = words.fold(0_u16, |sum, word| {
-        let (sum, carry) = sum.overflowing_add(u16::from_be_bytes(*word));
-        sum + u16::from(carry)
-    });
-    [&[ECHO_REQUEST, 0][..], &(!checksum).to_be_bytes(), token].concat()
-}
-
 /// The source of an IP packet, if it is the reply to our request.
-fn sender(packet: &[u8], token: &Token) -> Option<Ipv4Addr> {
-    let header = usize::from(packet.first()? & 0x0f) * 4;
+fn sender(packet: &[u8], token: Token) -> Option<Ipv4Addr> {
+    let reply = icmp::reply(packet)?;
     let source: [u8; 4] = packet.get(12..16)?.try_into().ok()?;
-    match packet.get(header..)? {
-        [ECHO_REPLY, 0, _, _, rest @ ..] if rest == token => Some(source.into()),
-        _ => None,
-    }
+    (!reply.expired && (reply.id, reply.sequence) == token).then(|| source.into())
 }
 
 #[cfg(test)]
@@ -85,23 +71,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_has_its_checksum() {
-        assert_eq!(request(&[0; 12])[..4], [8, 0, 0xf7, 0xff]);
-        assert_eq!(request(&[0x80; 12])[..4], [8, 0, 0xf4, 0xfc]);
-    }
-
-    #[test]
     fn only_the_reply_to_our_request_counts() {
         let header = [
-            0x45, 0, 0, 36, 0, 0, 0, 0, 64, 1, 0, 0, 10, 42, 1, 7, 10, 42, 2, 1,
+            0x45, 0, 0, 28, 0, 0, 0, 0, 64, 1, 0, 0, 10, 42, 1, 7, 10, 42, 2, 1,
         ];
-        let packet = |kind: u8, token: Token| [&header[..], &[kind, 0, 0, 0], &token].concat();
-        let reply = packet(ECHO_REPLY, [7; 12]);
-        assert_eq!(sender(&reply, &[7; 12]), Some([10, 42, 1, 7].into()));
-        assert_eq!(sender(&reply, &[8; 12]), None);
-        assert_eq!(sender(&packet(ECHO_REQUEST, [7; 12]), &[7; 12]), None);
+        let request = [&header[..], &icmp::request(7, 8, 0)].concat();
+        let reply = [&header[..], &[0, 0, 0, 0, 0, 7, 0, 8]].concat();
+        assert_eq!(sender(&reply, (7, 8)), Some([10, 42, 1, 7].into()));
+        assert_eq!(sender(&reply, (7, 9)), None);
+        assert_eq!(sender(&request, (7, 8)), None);
         for length in 0..reply.len() {
-            assert_eq!(sender(&reply[..length], &[7; 12]), None);
+            assert_eq!(sender(&reply[..length], (7, 8)), None);
         }
     }
 }

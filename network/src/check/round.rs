@@ -9,7 +9,8 @@ use std::time::Duration;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
 
-use super::{DnsReplies, PeerReplies, Probe, Target, icmp};
+use super::{DnsReplies, PeerReplies, Probe, Target};
+use crate::icmp;
 
 /// How often an unanswered packet is sent. The first large one may only discover the path's MTU.
 const ATTEMPTS: usize = 3;

@@ -7,7 +7,7 @@ use skiff_api::{BACK_WITHIN, Kind};
 use skiff_client::Event;
 
 use super::*;
-use crate::Catalog;
+use crate::{Catalog, icmp};
 
 fn context() -> Context {
     Context {

@@ -1,4 +1,4 @@
-//! ICMP echo requests, and the two kinds of replies that the checks expect (RFC 792). Pure.
+//! ICMP echo requests, and the two kinds of replies that pings and network checks expect (RFC 792). Pure.
 
 const ECHO_REPLY: u8 = 0;
 const ECHO_REQUEST: u8 = 8;
@@ -10,15 +10,15 @@ const ICMP_HEADER: usize = 8;
 
 /// A reply to an echo request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reply {
-    pub(super) id: u16,
-    pub(super) sequence: u16,
+pub(crate) struct Reply {
+    pub(crate) id: u16,
+    pub(crate) sequence: u16,
     /// A router reports that the TTL expired; otherwise the destination has answered.
-    pub(super) expired: bool,
+    pub(crate) expired: bool,
 }
 
 /// An echo request that makes an IP packet of `size` bytes.
-pub(super) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
+pub(crate) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
     let kind = u16::from_be_bytes([ECHO_REQUEST, 0]);
     // The payload is zeros, which add nothing to the one's complement sum.
     let sum = [id, sequence].into_iter().fold(kind, |sum, word| {
@@ -31,7 +31,7 @@ pub(super) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
 }
 
 /// Parses an IP packet from a raw ICMP socket; its end may be cut off.
-pub(super) fn reply(packet: &[u8]) -> Option<Reply> {
+pub(crate) fn reply(packet: &[u8]) -> Option<Reply> {
     let icmp = payload(packet)?;
     let (echo, expired) = match icmp {
         [ECHO_REPLY, 0, ..] => (icmp, false),
