@@ -238,6 +238,25 @@ fn an_incomplete_copy_is_reported(cluster: &Cluster) {
 mod full {
     use super::*;
 
+    /// The data shares each agent's connection with its heartbeats.
+    #[test]
+    fn a_volume_moves_there_and_back_over_a_link_of_four_megabits() {
+        let world = world(2);
+        let cluster = &world.cluster;
+        let before = fill(cluster, "data", SIZE);
+        for host in 0..2 {
+            let limit = "tc qdisc add dev eth0 root tbf rate 4mbit burst 32kb latency 400ms";
+            drop(world.hosts().ask(host, limit));
+        }
+        let events = || cluster.skiff("get events -A").ok();
+        let outages = || events().matches("NodeNotReady").count();
+        let at_first = outages();
+        slowly(cluster, "volume move data n1");
+        slowly(cluster, "volume move data n0");
+        assert_eq!(checksum(cluster, "data"), before);
+        assert_eq!(outages(), at_first, "{}", events());
+    }
+
     #[test]
     fn two_gigabytes_go_to_the_bucket_and_back_through_faults() {
         /// 120 Mbit/s.
