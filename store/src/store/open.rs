@@ -256,8 +256,7 @@ pub(crate) fn connect(
     node.fill_status(&mut shared.status_mut());
     let inbox = Arc::new(Inbox::default());
     let kept = Arc::new(Kept::of(&stopped.at.state));
-    let (writer_jobs, jobs) = channel();
-    let (applier_entries, decided) = channel();
+    let ((writer_jobs, jobs), (applier_entries, decided)) = (channel(), channel());
     let (keeper, tasks) = sync_channel(TASKS_QUEUED);
     let keeper_part = Keeper {
         checkpoints: config.checkpoints,

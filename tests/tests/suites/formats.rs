@@ -24,7 +24,7 @@ fn format_8_opens_whole() {
 }
 
 fn unpack(format: u16) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().expect("a folder");
     let archive = root().join(format!("tests/formats/format-{format}.tar.gz"));
     let mut tar = Command::new("tar");
     run(tar.arg("-xf").arg(archive).arg("-C").arg(folder.path())).ok();
@@ -42,8 +42,8 @@ fn opens_whole(format: u16) {
         ("from-backup", "backup.json"),
     ] {
         println!("format {format}: {data}");
-        let expected = fs::read(folder.path().join(expected)).unwrap();
-        let expected: Value = serde_json::from_slice(&expected).unwrap();
+        let expected = fs::read(folder.path().join(expected)).expect("the objects");
+        let expected: Value = serde_json::from_slice(&expected).expect("JSON");
         let mut cluster = Cluster::server_on_stored(&folder.path().join(data));
         assert_has_all(&cluster, &expected);
         let deleted = cluster.skiff("get configmap deleted --namespace old");
@@ -78,16 +78,16 @@ fn assert_has_all(cluster: &Cluster, expected: &Value) {
         let prefix = if version == "v1" { "api" } else { "apis" };
         let mut path = format!("/{prefix}/{version}");
         let resources = discovered.entry(version).or_insert_with(|| api.get(&path));
-        let mut resources = resources["resources"].as_array().unwrap().iter();
+        let mut resources = resources["resources"].as_array().expect("a list").iter();
         let is_its = |one: &&Value| one["kind"] == old["kind"] && !text(&one["name"]).contains('/');
-        let resource = text(&resources.find(is_its).unwrap()["name"]);
+        let resource = text(&resources.find(is_its).expect("its resource")["name"]);
         if let Some(namespace) = meta["namespace"].as_str() {
             path += &format!("/namespaces/{namespace}");
         }
         path += &format!("/{resource}/{}", text(&meta["name"]));
         let mut old = old.clone();
-        old.as_object_mut().unwrap().remove("status");
-        let meta = old["metadata"].as_object_mut().unwrap();
+        old.as_object_mut().expect("an object").remove("status");
+        let meta = old["metadata"].as_object_mut().expect("metadata");
         meta.remove("resourceVersion");
         // These hold the server's address, which is another in this test.
         let name = text(&meta["name"]);

@@ -45,7 +45,9 @@ fn a_restarted_agent_serves_its_last_state_without_a_leader() {
         let log = site.world.cluster.agent("n0").log();
         match site.ask_gateway("http") {
             Answer::Else(said) if said.contains("503") && log.contains("it is damaged") => Ok(()),
-            other => Err(format!("{other:?}")),
+            other @ (Answer::Said(_) | Answer::Refused | Answer::Silence | Answer::Else(_)) => {
+                Err(format!("{other:?}"))
+            }
         }
     });
 

@@ -77,7 +77,9 @@ fn old_cluster() -> World {
     api.create(&format!("{core}/services"), &service);
     api.create(DEPLOYMENTS, &given::deployment("web", 3, given::FOREVER));
     world.cluster.wait_for_pods("default", "app=web", 3);
-    world.pods()[0].shell("echo kept >/data/word").unwrap();
+    world.pods()[0]
+        .shell("echo kept >/data/word")
+        .expect("a write");
     world
 }
 
