@@ -72,5 +72,5 @@ spread() { echo "topologySpreadConstraints: [{$1, maxSkew: 1, topologyKey: failu
 # Applies the autoscaler of the Deployment busy, with the fields $1.
 scaler() { object autoscaling/v2 HorizontalPodAutoscaler busy "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: busy}, $1}"; }
 
-# Runs the command $1 in the guest whose address is in the file `guest`.
-guest() { (exec 3<>"/dev/tcp/$(<guest)/23" && echo "exec 2>&1; $1; exit" >&3 && cat <&3); }
+# Runs the command $1 in the guest whose address is in the file `address`.
+guest() { (exec 3<>"/dev/tcp/$(<address)/23" && echo "exec 2>&1; $1; exit" >&3 && cat <&3); }

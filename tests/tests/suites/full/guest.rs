@@ -15,14 +15,14 @@ const BOOT_MAX: Duration = Duration::from_secs(300);
 fn pods_of_two_nodes_share_an_nfs_export() {
     let setup = fixture("guest/node.sh");
     let cluster = guests(2, &format!(". {}\nexec $AGENT", setup.display()));
-    passes(&cluster, "server", "guest/nfs.txt");
+    passes(&cluster, "guest/nfs.txt");
 }
 
 #[test]
 fn limits_oom_kills_and_fencing_work_with_cgroup_v2_under_systemd() {
     let (docker, setup) = (installed("docker-newest/bin"), fixture("guest/systemd.sh"));
     let script = format!("DOCKER={}\n. {}", docker.display(), setup.display());
-    passes(&guests(1, &script), "guest", "guest/systemd.txt");
+    passes(&guests(1, &script), "guest/systemd.txt");
 }
 
 /// A server, and so many guests as its nodes. Each runs `script`, with its agent's command line in `$AGENT`.
@@ -48,9 +48,9 @@ fn guests(count: usize, script: &str) -> Cluster {
     cluster
 }
 
-/// Runs a table, which finds the first guest's address in the file `address_file`.
-fn passes(cluster: &Cluster, address_file: &str, table: &str) {
-    let note = format!("echo {} >{address_file}", cluster.hosts().address(1));
+/// Runs a table, which finds the first guest's address in the file `address`.
+fn passes(cluster: &Cluster, table: &str) {
+    let note = format!("echo {} >address", cluster.hosts().address(1));
     shell(cluster, KUBECTL, &note).ok();
     let mut rows = run_table(cluster, KUBECTL, table);
     rows.retain(|row| !row.ends_with("| works"));
