@@ -57,20 +57,6 @@ fn what_is_acknowledged_must_be_durable_and_the_same_everywhere() {
 }
 
 #[test]
-fn clients_must_be_told_the_truth() {
-    is_noticed(
-        "CallUnknownFailed",
-        "--faults partition,transfer",
-        &[LINEARIZABLE],
-    );
-    is_noticed("StaleRead", "", &[LINEARIZABLE, WATCHES]);
-    // An agent was told that its pod is gone, and never asked again.
-    is_noticed("RefuseUnsure", "--faults pause", &[HEALED, ACKNOWLEDGED]);
-    is_noticed("DropWatchEvent", "", &[WATCHES]);
-    is_noticed("ResumeFromNow", "", &[WATCHES]);
-}
-
-#[test]
 fn pods_must_be_placed_once_and_left_alone() {
     is_noticed("BindUnguarded", "", &["bound to one node only"]);
     is_noticed("ForgetTolerations", "", &["a silence that ended in time"]);
@@ -117,24 +103,38 @@ fn seeds_find_nothing(workload: &str, seeds: &str) {
 
 #[test]
 fn the_first_seeds_of_the_shop_find_nothing() {
-    seeds_find_nothing("shop", "1..41");
+    seeds_find_nothing("shop", "1..21");
 }
 
 #[test]
 fn the_first_seeds_of_the_stack_find_nothing() {
-    seeds_find_nothing("stack", "501..541");
+    seeds_find_nothing("stack", "501..521");
 }
 
 mod full {
-    use super::seeds_find_nothing;
+    use super::*;
+
+    #[test]
+    fn clients_must_be_told_the_truth() {
+        is_noticed(
+            "CallUnknownFailed",
+            "--faults partition,transfer",
+            &[LINEARIZABLE],
+        );
+        is_noticed("StaleRead", "", &[LINEARIZABLE, WATCHES]);
+        // An agent was told that its pod is gone, and never asked again.
+        is_noticed("RefuseUnsure", "--faults pause", &[HEALED, ACKNOWLEDGED]);
+        is_noticed("DropWatchEvent", "", &[WATCHES]);
+        is_noticed("ResumeFromNow", "", &[WATCHES]);
+    }
 
     #[test]
     fn the_other_seeds_of_the_shop_find_nothing() {
-        seeds_find_nothing("shop", "41..501");
+        seeds_find_nothing("shop", "21..501");
     }
 
     #[test]
     fn the_other_seeds_of_the_stack_find_nothing() {
-        seeds_find_nothing("stack", "541..1001");
+        seeds_find_nothing("stack", "521..1001");
     }
 }
