@@ -9,6 +9,7 @@ mod demo;
 mod hot;
 mod image;
 mod phases;
+mod runner;
 mod schema;
 mod shell;
 mod sim;
