@@ -24,8 +24,10 @@ pub(crate) enum Need {
     Kubectl,
     /// Pinned versions of kubectl, Helm and the Python clients.
     Clients,
-    /// The oldest supported kubectl, and Helm 3.
-    OldClients,
+    /// [`Need::Clients`] and the oldest supported kubectl, which uses SPDY and `autoscaling/v1`.
+    OldKubectl,
+    /// [`Need::Clients`] and Helm 3.
+    OldHelm,
     /// The Java client, which is large.
     Fabric8,
     /// An emulated machine with another kernel.
@@ -76,7 +78,8 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Shop => image::shop(),
         Need::Kubectl => installed("kubectl", "kubernetes-client"),
         Need::Clients => clients::common(),
-        Need::OldClients => clients::old(),
+        Need::OldKubectl => clients::with(clients::OLD_KUBECTL),
+        Need::OldHelm => clients::with(clients::OLD_HELM),
         Need::Fabric8 => clients::spark(),
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),

@@ -298,8 +298,12 @@ fn creates(cluster: &Cluster, kubectl: &Kubectl, ns: &str) {
 #[test]
 fn kubectl_rolls_out_and_back() {
     for (cluster, kubectl, ns) in &fresh() {
-        let mut deployment = given::deployment("web", 2, FOREVER);
-        deployment["spec"]["progressDeadlineSeconds"] = serde_json::json!(5);
+        let deployment = given::deployment("web", 2, FOREVER);
+        let set_deadline = |seconds: u32| {
+            let patch = format!(r#"{{"spec":{{"progressDeadlineSeconds":{seconds}}}}}"#);
+            let line = format!("patch -n {ns} deploy/web -p {patch}");
+            kubectl.run(&line).ok();
+        };
         let file = cluster.file("web.json", &deployment.to_string());
         kubectl.run(&format!("apply -n {ns} -f {file}")).ok();
         kubectl
@@ -317,6 +321,8 @@ fn kubectl_rolls_out_and_back() {
             .run(&format!("rollout status -n {ns} deploy/web --timeout=60s"))
             .ok();
         assert!(said.contains("successfully rolled out"), "{said}");
+        // Only for the rollout that must fail: on a busy machine a healthy pod can take this long to start.
+        set_deadline(2);
         kubectl
             .run(&format!("set image -n {ns} deploy/web main={NO_IMAGE}"))
             .ok();
@@ -335,6 +341,7 @@ fn kubectl_rolls_out_and_back() {
             5,
             "three revisions: {history}"
         );
+        set_deadline(600);
         kubectl
             .run(&format!("rollout undo -n {ns} deploy/web"))
             .ok();
