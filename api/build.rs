@@ -1,4 +1,4 @@
-//! Lays `schema.txt` out as constants, so that nothing is parsed when a program starts.
+//! Compiles `schema.txt` into Rust constants, so that nothing is parsed at startup.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::{env, fs};
 
-/// The nodes so far, and where each one is.
+/// The generated code of each schema node, and the index of each node by type name and list marker.
 #[derive(Default)]
 struct Nodes<'t> {
     code: Vec<String>,
@@ -24,7 +24,7 @@ fn main() -> Done {
     for line in lines {
         match (line.strip_prefix("  "), objects.last_mut()) {
             (Some(field), Some((_, _, fields))) => fields.push(field),
-            (Some(_), None) => return Err("a field without a type".into()),
+            (Some(_), None) => return Err("field line before the first type in schema.txt".into()),
             (None, _) => {
                 let (name, mark) = line.split_once(' ').unwrap_or((line, ""));
                 nodes.places.insert((name.to_owned(), ""), objects.len());
@@ -32,7 +32,7 @@ fn main() -> Done {
             }
         }
     }
-    // Objects come first: their places are known before those of their fields.
+    // Object types take the first indexes, so that fields can refer to them before their code exists.
     nodes.code.resize(objects.len(), String::new());
     let mut types = String::new();
     for (place, (name, mark, fields)) in objects.iter().enumerate() {
@@ -53,15 +53,19 @@ fn main() -> Done {
         "static NODES: &[Node] = &[\n{}\n];\nstatic TYPES: &[(&str, Id)] = &[\n{types}];\n",
         nodes.code.join(",\n")
     );
-    let out = env::var_os("OUT_DIR").ok_or("no OUT_DIR")?;
+    let out = env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?;
     Ok(fs::write(Path::new(&out).join("schema.rs"), code)?)
 }
 
 impl<'t> Nodes<'t> {
-    /// The code of a field, from its line.
+    /// Generates the code of a field from its line in `schema.txt`.
     fn field(&mut self, line: &'t str) -> Done<String> {
         let mut words = line.split(' ');
-        let mut word = || words.next().ok_or(format!("too few words: {line}"));
+        let mut word = || {
+            words
+                .next()
+                .ok_or(format!("too few columns in schema.txt: {line}"))
+        };
         let (name, kind, number) = (word()?, word()?, word()?);
         let (outer, number) = number.split_once('.').unwrap_or(("0", number));
         let (mut list, mut merge, mut flags) = ("", "Merge::Replace".to_owned(), String::new());
@@ -77,7 +81,7 @@ impl<'t> Nodes<'t> {
                 ("replace", _) => merge = "Merge::Whole".to_owned(),
                 ("merge", "") => merge = "Merge::Items".to_owned(),
                 ("merge", key) => merge = format!("Merge::ByKey(Name::Borrowed({key:?}))"),
-                _ => return Err(format!("an unknown mark: {line}").into()),
+                _ => return Err(format!("unknown marker in schema.txt: {line}").into()),
             }
         }
         write!(
@@ -91,7 +95,7 @@ impl<'t> Nodes<'t> {
         ))
     }
 
-    /// The place of a type's node.
+    /// Returns the index of a type's node, adding the node if it is new.
     fn node(&mut self, kind: &str, list: &'t str) -> Done<usize> {
         let key = (kind.to_owned(), list);
         if let Some(place) = self.places.get(&key) {
@@ -131,10 +135,10 @@ impl<'t> Nodes<'t> {
                 "time" => "Time",
                 "microTime" => "MicroTime",
                 "any" => "Any",
-                // A field may say that its object is atomic where the object's type doesn't.
+                // An object type. Ignore the list marker: a field may be marked atomic even if its type is not.
                 _ => match self.places.get(&(kind.to_owned(), "")) {
                     Some(place) => return Ok(*place),
-                    None => return Err(format!("an unknown type: {kind}").into()),
+                    None => return Err(format!("unknown type in schema.txt: {kind}").into()),
                 },
             };
             format!("Node::{scalar}")

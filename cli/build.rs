@@ -1,10 +1,10 @@
-//! How the binary is linked.
+//! Build script: in release builds, links frequently run functions next to each other to reduce resident memory.
 
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, io};
 
-/// The functions that run at the start and at rest, in groups that each begin with a comment.
+/// Lists the functions that run at startup and while idle. Each group starts with a comment line.
 const HOT: &str = "hot.txt";
 
 fn main() -> io::Result<()> {
@@ -15,7 +15,7 @@ fn main() -> io::Result<()> {
     if var("CARGO_CFG_TARGET_OS") != "linux" || var("CARGO_CFG_TARGET_ENV") != "gnu" || crt_static {
         return Ok(());
     }
-    // Other linkers take too long for the script, or do not know `INSERT`.
+    // Only LLD gets the script: other linkers are too slow with it or do not support `INSERT`.
     let is_lld = var("CARGO_CFG_TARGET_ARCH") == "x86_64"
         && links_with_lld(&var("RUSTC"))
         && var("RUSTC_LINKER").is_empty()
@@ -28,7 +28,7 @@ fn main() -> io::Result<()> {
     Ok(())
 }
 
-/// Whether a compiler brings LLD and uses it by default, as Rust's own releases do since 1.90.
+/// Whether `rustc` ships LLD and uses it by default, as official Rust releases do since 1.90.
 fn links_with_lld(rustc: &str) -> bool {
     let ask = |question| {
         let answer = Command::new(rustc).arg(question).output().ok()?;
@@ -39,8 +39,8 @@ fn links_with_lld(rustc: &str) -> bool {
     minor >= Some(90) && Path::new(libraries.trim()).join("../bin/gcc-ld").exists()
 }
 
-/// A linker script that puts the functions side by side. The kernel maps 64 KiB of code around each one that
-/// runs, which is most of the binary if they are scattered.
+/// Builds a linker script that places the `hot` functions next to each other. The kernel maps 64 KiB of code around
+/// each function that runs, so scattered functions would make most of the binary resident.
 fn script(hot: &str) -> String {
     let mut script = String::from("SECTIONS { .text.hot : {\n");
     for group in hot.split("\n#").skip(1) {

@@ -1,10 +1,10 @@
-//! Finds out which commit is built and of when it is, for `/version`. The same commit gives the same binary.
+//! Embeds the commit hash and commit time for `/version`. Builds of the same commit are reproducible.
 
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-/// Holds the commit in archives that git makes; see `.gitattributes`.
+/// File in which `git archive` substitutes the commit; see `.gitattributes`.
 const ARCHIVED: &str = "commit.txt";
 
 fn main() {
@@ -12,7 +12,7 @@ fn main() {
     println!("cargo:rerun-if-changed={ARCHIVED}");
     let archived = fs::read_to_string(ARCHIVED).unwrap_or_default();
     println!("cargo:rerun-if-env-changed=CI");
-    // A developer's build holds changes that no commit has, and each commit would build it again.
+    // Development builds get no commit: they contain uncommitted changes, and every commit would trigger a rebuild.
     let is_release = env::var("PROFILE").as_deref() == Ok("release") || env::var_os("CI").is_some();
     let commit = match archived.trim() {
         line if !line.starts_with('$') => Some(line.to_owned()),
@@ -25,14 +25,14 @@ fn main() {
     println!("cargo:rustc-env=SKIFF_COMMIT_TIME={time}");
 }
 
-/// The commit that is checked out, and its time in seconds since 1970; `None` without git, and in somebody else's repository.
+/// The hash and Unix time of `HEAD`. `None` if git is missing or the source is vendored in another repository.
 fn of_checkout() -> Option<String> {
     if git(&["rev-parse", "--show-prefix"])? != "control-plane/" {
         return None;
     }
     for file in ["HEAD", "logs/HEAD"] {
         let path = git(&["rev-parse", "--git-path", file])?;
-        // Cargo would build each time again because of a file that is not there.
+        // Watching a missing file would make Cargo rebuild every time.
         if Path::new(&path).exists() {
             println!("cargo:rerun-if-changed={path}");
         }

@@ -11,14 +11,14 @@ pub const V2_FIELDS: &str = "skiff.io/autoscaling-v2";
 const TARGET: &str = "targetCPUUtilizationPercentage";
 const CURRENT: &str = "currentCPUUtilizationPercentage";
 
-/// The metric for a percentage of what pods request of `cpu` or `memory`.
+/// Builds a utilization metric: `percent` of the pods' `cpu` or `memory` requests.
 #[must_use]
 pub fn utilization(resource: &str, percent: &Value) -> Value {
     let target = json!({"type": "Utilization", "averageUtilization": percent});
     json!({"type": "Resource", "resource": {"name": resource, "target": target}})
 }
 
-/// The place and the percentage of the first metric of CPU utilization. `side` is `target` or `current`.
+/// The index and percentage of the first CPU utilization metric. `side` is `target` or `current`.
 fn cpu(metrics: &[Value], side: &str) -> Option<(usize, Value)> {
     metrics.iter().enumerate().find_map(|(place, metric)| {
         let percent = metric
@@ -75,7 +75,7 @@ pub(crate) fn to_v2(value: &mut Value) {
     }
 }
 
-/// Removes and reads [`V2_FIELDS`]. A malformed annotation stays, and admission refuses it.
+/// Removes and parses [`V2_FIELDS`]. A malformed annotation is left in place, so that admission rejects it.
 fn take_carried(value: &mut Value) -> Option<Value> {
     let mut carried = serde_json::from_str(annotation(value, V2_FIELDS)).ok()?;
     let spec = schema::kubernetes("autoscaling.v2.HorizontalPodAutoscalerSpec")?;

@@ -1,5 +1,5 @@
-//! A canary that judges itself, in words: what an Ingress asks for, how far it is, and what
-//! gateways count of it. Gateways read and count, the engine judges, and both by these words.
+//! Types for automatic canary analysis, shared by gateways and the canary controller: the Ingress annotations, the
+//! status and the request counts. Gateways count requests, and the controller evaluates the counts.
 
 mod counts;
 mod observed;
@@ -13,41 +13,41 @@ pub use status::{Phase, Status};
 
 use serde::{Deserialize, Serialize};
 
-/// What the names of all the gateway's annotations begin with.
+/// The prefix of all gateway annotations.
 pub const PREFIX: &str = "gateway.skiff.io/";
-/// The annotation that asks for it: `true` or `false`.
+/// The annotation that enables automatic canary analysis: `true` or `false`.
 pub const AUTO: &str = "gateway.skiff.io/canary-auto";
-/// The annotation that names the canary's service.
+/// The annotation that names the canary's Service.
 pub const SERVICE: &str = "gateway.skiff.io/canary-service";
-/// The annotation with the canary's share of a hundred requests.
+/// The annotation with the percentage of requests that the canary receives.
 pub const WEIGHT: &str = "gateway.skiff.io/canary-weight";
-/// The annotation in which the servers say how far it is.
+/// The annotation in which the canary controller reports progress.
 pub const STATUS: &str = "gateway.skiff.io/canary-status";
 
-/// Which canary, at which weight: only what was counted of the same step can be added up.
+/// A canary Service at one weight. Counts can only be added up within the same step.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Step {
-    /// As `canary-service` has it, without blanks.
+    /// The value of `canary-service`, without whitespace.
     pub service: String,
-    /// The canary's share of a hundred requests.
+    /// The percentage of requests that the canary receives.
     pub weight_percent: u8,
 }
 
-/// What an Ingress says of a canary that judges itself.
+/// An automatic canary, as configured by the annotations of an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Auto {
-    /// The step that it is at.
+    /// The current step.
     pub step: Step,
-    /// How it is judged.
+    /// The step size and the thresholds of the analysis.
     pub settings: Settings,
-    /// How far it is. A status that is about another canary is none.
+    /// The recorded progress; `None` if there is none, or if it refers to a different canary Service.
     pub status: Option<Status>,
 }
 
 impl Auto {
-    /// Reads annotations, which `get` finds by their whole names; `None` if no canary of theirs is
-    /// to judge itself. A setting that cannot be understood is as if it were not there.
+    /// Parses the annotations, which `get` looks up by full name. Returns `None` if they configure no automatic canary.
+    /// Invalid settings are ignored.
     pub fn read<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Option<Self> {
         if get(AUTO)?.trim() != "true" {
             return None;
@@ -61,7 +61,7 @@ impl Auto {
         let weight = get(WEIGHT).and_then(|text| text.trim().parse::<u8>().ok());
         Some(Self {
             step: Step {
-                // The weight that the last canary came to is not this one's.
+                // Do not inherit the weight that the previous canary reached.
                 weight_percent: weight
                     .filter(|percent| *percent <= 100 && !is_another)
                     .unwrap_or(0),
@@ -72,15 +72,14 @@ impl Auto {
         })
     }
 
-    /// The verdict on this canary, if there is one: it is judged no more.
+    /// The final phase, if the canary has been promoted or rolled back.
     #[must_use]
     pub fn verdict(&self) -> Option<Phase> {
         let phase = self.status.as_ref()?.phase;
         (phase != Phase::Progressing).then_some(phase)
     }
 
-    /// The names of the services that are canaries: `web-2` and `cart-2` of
-    /// `web=web-2:80,cart=cart-2`.
+    /// The names of the canary Services: `web-2` and `cart-2` for `web=web-2:80,cart=cart-2`.
     pub fn services(&self) -> impl Iterator<Item = &str> {
         self.step.service.split(',').map(|part| {
             let canary = part.split_once('=').map_or(part, |(_, canary)| canary);

@@ -1,5 +1,5 @@
-//! Kinds that users define with a CustomResourceDefinition, as requests need them: the words of each version are read
-//! with the definition, its schema when it is first asked for.
+//! Kinds defined by a CustomResourceDefinition, in the form needed to serve requests. Names and versions are parsed
+//! with the definition; the schemas are parsed on first use.
 
 mod fit;
 mod structure;
@@ -15,23 +15,23 @@ use crate::object::Object;
 
 pub use structure::{Structure, pattern};
 
-/// What a CustomResourceDefinition defines.
+/// A parsed CustomResourceDefinition.
 #[derive(Debug)]
 pub struct Definition {
-    /// The kind.
+    /// The kind that it defines.
     pub kind: Kind,
-    /// Its other names.
+    /// The plural, singular and short names of the kind.
     pub names: Names,
-    /// Its versions, as they stand in the definition.
+    /// The versions, in the order of `spec.versions`.
     pub versions: Vec<Version>,
-    /// What objects of each version are made of.
+    /// The schema of each version, parsed on first use.
     structures: OnceLock<Vec<Structure>>,
 }
 
 /// `spec.names`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(missing_docs, reason = "the fields are documented by Kubernetes")]
 pub struct Names {
     pub plural: String,
     pub singular: String,
@@ -45,21 +45,21 @@ pub struct Names {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Version {
-    /// `v1beta1`.
+    /// The name of the version, such as `v1beta1`.
     pub name: String,
-    /// Whether requests may name it.
+    /// Whether the API serves this version.
     pub served: bool,
-    /// Whether objects are stored in it.
+    /// Whether objects are stored in this version.
     pub storage: bool,
-    /// Whether those who use it are warned.
+    /// Whether requests for this version get a deprecation warning.
     pub deprecated: bool,
-    /// In which words, if not in Kubernetes' own.
+    /// A custom text that replaces the default deprecation warning.
     pub deprecation_warning: Option<String>,
-    /// Which parts of an object have a path of their own.
+    /// The enabled subresources.
     pub subresources: Subresources,
-    /// What `kubectl get` prints beside the name.
+    /// The columns that `kubectl get` prints in addition to the name.
     pub additional_printer_columns: Vec<PrinterColumn>,
-    /// The fields that a selector may name.
+    /// The fields that a field selector may use.
     pub selectable_fields: Vec<SelectableField>,
 }
 
@@ -68,24 +68,24 @@ pub struct Version {
 #[serde(default)]
 pub struct Subresources {
     status: Option<Value>,
-    /// Where the replica counts are.
+    /// The paths of the `scale` subresource, if it is enabled.
     pub scale: Option<ScalePaths>,
 }
 
-/// Where an object has what its Scale says: dotted paths, as `.spec.replicas`.
+/// The fields of a custom resource that back its `scale` subresource, as dotted paths such as `.spec.replicas`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ScalePaths {
-    /// The replicas wanted.
+    /// The path of the desired replica count.
     pub spec_replicas_path: String,
-    /// The replicas that there are.
+    /// The path of the observed replica count.
     pub status_replicas_path: String,
-    /// The selector of their pods, as text.
+    /// The path of the pods' label selector, in string form.
     pub label_selector_path: Option<String>,
 }
 
 impl ScalePaths {
-    /// Sets the replicas that an object wants.
+    /// Sets the desired replica count of `object`, creating missing parent fields.
     pub fn set_replicas(&self, object: &mut Value, replicas: Value) {
         let mut place = object;
         for field in self.spec_replicas_path.split('.').skip(1) {
@@ -102,7 +102,7 @@ impl ScalePaths {
 /// An item of `additionalPrinterColumns`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(missing_docs, reason = "the fields are documented by Kubernetes")]
 pub struct PrinterColumn {
     pub name: String,
     #[serde(rename = "type")]
@@ -117,7 +117,7 @@ pub struct PrinterColumn {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SelectableField {
-    /// `.spec.colour`.
+    /// The path of the field, such as `.spec.colour`.
     pub json_path: String,
 }
 
@@ -130,7 +130,7 @@ struct Spec {
 }
 
 impl Definition {
-    /// Reads a CustomResourceDefinition; `None` if it defines nothing that could be served.
+    /// Parses a CustomResourceDefinition; `None` if it does not define a kind that can be served.
     #[must_use]
     pub fn read(object: &Value) -> Option<Self> {
         let spec = Spec::deserialize(object.get("spec")?).ok()?;
@@ -148,7 +148,7 @@ impl Definition {
         })
     }
 
-    /// What objects of a version are made of, by its place among the versions. `object` is the definition itself.
+    /// The schema of the version at index `version`. `object` is the CustomResourceDefinition itself.
     pub(crate) fn structure(&self, object: &Object, version: usize) -> Option<&Structure> {
         let read = || {
             let value = object.to_value();
@@ -160,7 +160,7 @@ impl Definition {
     }
 }
 
-/// Both define the same, whatever their schemas are: these are compared with the objects that they are in.
+/// Ignores the schemas: they are compared as part of the CustomResourceDefinition objects.
 impl PartialEq for Definition {
     fn eq(&self, other: &Self) -> bool {
         (self.kind, &self.names, &self.versions) == (other.kind, &other.names, &other.versions)
@@ -170,7 +170,7 @@ impl PartialEq for Definition {
 impl Eq for Definition {}
 
 impl Subresources {
-    /// The subresources that the version has.
+    /// The enabled subresources, as a list.
     #[must_use]
     pub fn all(&self) -> &'static [Subresource] {
         match (self.status.is_some(), self.scale.is_some()) {

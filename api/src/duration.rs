@@ -1,16 +1,16 @@
-//! Times as annotations write them: `500ms`, `30s`, `5m`, `1h`; a number alone is seconds.
+//! Durations in annotations: `500ms`, `30s`, `5m`, `1h`. A number without a unit means seconds.
 
 use std::time::Duration;
 
-/// The longest time that can be asked for.
+/// The longest accepted duration.
 const MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Reads a time that is longer than nothing.
+/// Parses a duration greater than zero.
 ///
 /// # Errors
-/// A sentence that says what it must be.
+/// A message that describes the valid values.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let wrong = || "must be a time like 500ms, 30s, 5m or 1h, at most 24h".to_owned();
+    let wrong = || "must be a duration like 500ms, 30s, 5m or 1h, at most 24h".to_owned();
     let digits = text
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(text.len());

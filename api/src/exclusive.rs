@@ -1,5 +1,5 @@
-//! Persistent data that a pod writes. Controllers and agents keep a replacement off the data of the pod that it
-//! replaces.
+//! Identifies the persistent data that a pod writes. Controllers and agents use this to keep a replacement pod from
+//! sharing that data with the pod it replaces.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::json::{at, flag, items, text};
 /// Controllers set it unless the template does.
 pub const EXCLUSIVE_VOLUMES: &str = "skiff.io/exclusive-volumes";
 
-/// What a volume refers to.
+/// The storage behind a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Data {
@@ -30,7 +30,7 @@ impl std::fmt::Display for Data {
     }
 }
 
-/// The claims and host paths that a pod's `spec` mounts writable, each with its volume.
+/// The claims and host paths that a pod's `spec` mounts writable, each with its entry in `spec.volumes`.
 pub fn written(spec: &Value) -> impl Iterator<Item = (&Value, Data)> {
     items(spec, "/volumes").iter().filter_map(move |volume| {
         let data = match at(volume, "/persistentVolumeClaim/claimName").as_str() {

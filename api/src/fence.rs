@@ -1,23 +1,24 @@
-//! The words of fencing: a fenced pod runs only under a lease that the leader renews with each heartbeat.
+//! Shared definitions for fencing: a fenced pod runs only while its node holds a lease, which the leader renews on each
+//! heartbeat.
 
 use std::time::Duration;
 
 use crate::Uid;
 
-/// The annotation of a pod that must never run beside its successor: `"true"` or `"false"`.
+/// The annotation that marks a pod that must never run at the same time as its replacement: `"true"` or `"false"`.
 pub const FENCED: &str = "skiff.io/fenced";
 
-/// How long after it sent a heartbeat that was answered a node may run its fenced pods.
+/// How long a node may run its fenced pods, measured from when it sent the last acknowledged heartbeat.
 pub const LEASE: Duration = Duration::from_secs(6);
 
-/// How much longer the leader waits: the time to kill, and the difference of two clocks' rates.
+/// How long the leader waits beyond [`LEASE`], to allow for killing the pods and for clock drift.
 pub const MARGIN: Duration = Duration::from_secs(1);
 
-/// The leader's answer to a heartbeat.
+/// The lease that the leader grants in response to a heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grant {
     /// When the heartbeat was sent, on the node's own clock.
     pub sent: Duration,
-    /// The pods that may run until [`LEASE`] after that.
+    /// The pods that may run until `sent` plus [`LEASE`].
     pub pods: Vec<Uid>,
 }

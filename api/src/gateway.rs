@@ -1,5 +1,5 @@
-//! Gateways, in words: what one tells the servers of itself, again and again, what they tell of all
-//! of them, and whose an Ingress is.
+//! Types shared by gateways and servers: a gateway's periodic report, the leader's list of gateways, and the rules for
+//! which Ingresses Skiff serves.
 
 mod class;
 mod login;
@@ -16,50 +16,50 @@ pub use class::{
 };
 pub use login::{PASSWORDS, login_secret};
 
-/// Where a gateway's [`Report`] goes, and where the [`Heard`] of all of them is read.
+/// The API path to which gateways send their [`Report`], and from which clients read the list of gateways ([`Heard`]).
 pub const PATH: &str = "/skiff/v1/network/gateways";
 
-/// The label by which an administrator lets a node run a gateway: `true`. No node can set it on itself.
+/// The label that an administrator sets to `true` to let a node run a gateway. A node cannot set it on itself.
 pub const APPROVED: &str = "node-restriction.kubernetes.io/gateway";
 
-/// The annotation by which an Ingress asks for certificates of an authority: `true`.
+/// The Ingress annotation that requests certificates from an ACME server: `true`.
 pub const ACME: &str = "gateway.skiff.io/acme";
 
-/// A gateway, as it sees itself.
+/// The status that a gateway reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Gateway {
-    /// The node or server that it runs on.
+    /// The name of the node or server that runs the gateway.
     pub name: String,
-    /// Where it listens without TLS.
+    /// The HTTP listen address.
     pub http: SocketAddr,
-    /// Where it listens with TLS, if at all.
+    /// The HTTPS listen address, if any.
     pub https: Option<SocketAddr>,
-    /// Connections of clients that are open.
+    /// The number of open client connections.
     pub connections: u64,
-    /// Requests that it has answered since it started.
+    /// The number of requests served since the gateway started.
     pub requests: u64,
-    /// Of these, the ones with 5xx.
+    /// The number of 5xx responses since the gateway started.
     pub errors: u64,
 }
 
-/// What a gateway tells.
+/// A gateway's periodic report to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
-    /// Drawn when it starts: another one has counted from zero.
+    /// A random id chosen at startup. A new id means that the counters have restarted from zero.
     pub instance: String,
-    /// Itself.
+    /// The gateway's own status.
     pub gateway: Gateway,
-    /// What it counts of the canaries that are being judged.
+    /// Statistics for the canaries under analysis.
     pub canaries: Vec<Observed>,
-    /// What it counts of the Services of autoscalers.
+    /// Traffic counts for the Services that autoscalers watch.
     #[serde(default)]
     pub traffic: Traffics,
 }
 
 impl Report {
-    /// The report of a gateway that has not begun.
+    /// An initial report, with all counters at zero.
     #[must_use]
     pub fn new(name: &str, http: SocketAddr, https: Option<SocketAddr>) -> Self {
         Self {
@@ -78,60 +78,60 @@ impl Report {
     }
 }
 
-/// What a gateway is told when it has told.
+/// The leader's response to a [`Report`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Told {
-    /// How many of its canaries are being judged.
+    /// How many of the reported canaries are under analysis.
     pub judged: usize,
-    /// What certificate authorities may ask it now.
+    /// The pending ACME challenges that the gateway must serve.
     #[serde(default)]
     pub challenges: Vec<Challenge>,
-    /// What it does for autoscalers. A new leader says nothing at first, and the duties stay.
+    /// The gateway's tasks for autoscalers. `None`, which a new leader sends at first, keeps the current tasks.
     pub duties: Option<Duties>,
 }
 
-/// By what a certificate authority finds out that a host is Skiff's (RFC 8555, 8).
+/// An ACME challenge, which proves control of a host name (RFC 8555, section 8).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Challenge {
-    /// The host.
+    /// The host name being validated.
     pub host: String,
-    /// What the authority asks for.
+    /// The token that the ACME server requests.
     pub token: String,
-    /// The answer to that: the key authorization.
+    /// The response for that token: the key authorization.
     pub answer: String,
 }
 
-/// A gateway that the leader hears of.
+/// A gateway that has recently reported to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Known {
-    /// What it told last.
+    /// The status from its last report.
     #[serde(flatten)]
     pub gateway: Gateway,
-    /// `node` or `server`: where it runs.
+    /// Whether it runs on a `node` or a `server`.
     pub host: Host,
-    /// Where clients reach it: an address, or the name of its server.
+    /// Where clients reach the gateway: an IP address, or the host name of its server.
     pub address: Option<String>,
-    /// How long ago that was, in milliseconds.
+    /// The age of its last report, in milliseconds.
     pub heard_millis_ago: u64,
 }
 
-/// What a gateway runs on.
+/// The kind of machine that runs a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Host {
-    /// A node, by its agent.
+    /// A node: the gateway is part of the agent.
     Node,
     /// A server.
     Server,
 }
 
-/// All gateways that the leader hears of, by host and name.
+/// The list of gateways that have recently reported to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Heard {
-    /// Them.
+    /// The gateways, sorted by host and name.
     pub gateways: Vec<Known>,
 }

@@ -1,25 +1,25 @@
-//! Who nodes, pods and users are, and what a cluster is called on a machine: the words that servers, agents and
-//! the command line share about that.
+//! Identity constants and types shared by servers, agents and the CLI: for nodes, pods and users, and for the cluster's
+//! instance name on a machine.
 
-/// The ConfigMap of each namespace that has the cluster's CAs under `ca.crt`.
+/// The ConfigMap in each namespace that holds the cluster's CA certificates under `ca.crt`.
 pub const ROOT_CA: &str = "kube-root-ca.crt";
 
-/// The label of the ConfigMaps in `kube-system` that each keep one user's certificate valid.
+/// The label of the user records: ConfigMaps in `kube-system`. A user's certificate is valid only while its record
+/// exists.
 pub const USER_RECORD: &str = "skiff.io/user";
 
-/// The annotation of a Node with the key that its name belongs to: the SHA-256 of the public key, in
-/// hex. There are two of them, with a comma between, while a new key takes the place of an old one.
+/// The Node annotation that binds the node's name to its key: the hex SHA-256 of the public key. During key rotation it
+/// holds two comma-separated hashes.
 pub const PUBLIC_KEY: &str = "skiff.io/public-key";
 
-/// The name that a cluster has on the machines of its nodes, `skiff-a1b2c3`: its containers, networks and
-/// packet rules carry it. It comes from the SHA-256 (hex) of the certificate of the cluster's first CA, and
-/// stays when another CA takes the place of that one.
+/// The cluster's instance name, such as `skiff-a1b2c3`, which marks its containers, networks and nftables rules on a
+/// node. It is derived from the hex SHA-256 of the cluster's first CA certificate, and does not change on CA rotation.
 #[must_use]
 pub fn instance_of_ca(ca_hash: &str) -> String {
     format!("{INSTANCE}{}", ca_hash.get(..INSTANCE_DIGITS).unwrap_or(""))
 }
 
-/// Whether a text can be the name of a cluster, as [`instance_of_ca`] makes it.
+/// Whether `text` has the format that [`instance_of_ca`] produces.
 #[must_use]
 pub fn is_instance(text: &str) -> bool {
     let digits = text.strip_prefix(INSTANCE).unwrap_or_default();
@@ -28,31 +28,31 @@ pub fn is_instance(text: &str) -> bool {
 
 const INSTANCE: &str = "skiff-";
 
-/// Hex digits of the CA's hash: enough for the clusters that ever meet on one Engine, and just what the
-/// number of a VXLAN network can hold.
+/// The number of hex digits taken from the CA's hash. Six are enough to distinguish the clusters on one Docker daemon,
+/// and fit a 24-bit VXLAN id exactly.
 const INSTANCE_DIGITS: usize = 6;
 
-/// The annotation of a Node with the CA that has signed its newest certificate: the SHA-256 of the CA's
-/// certificate, in hex. The servers write it.
+/// The Node annotation that identifies the CA that signed the node's newest certificate: the hex SHA-256 of the CA
+/// certificate. Written by the servers.
 pub const CERTIFIED_BY: &str = "skiff.io/certified-by";
 
-/// Why a server deals no more with whoever shows a node's certificate.
+/// Why a server rejects a node's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
     /// There is no Node of that name: it was deleted, or never joined this cluster.
     Removed,
-    /// The name belongs to another key.
+    /// The node name is bound to a different key.
     OtherKey,
-    /// The certificate's time is over.
+    /// The certificate has expired.
     Expired,
-    /// Another process speaks for the node at the moment, with the same key.
+    /// Another process is currently connected as this node, with the same key.
     Taken,
-    /// The certificate is of a CA that the other side does not trust: the cluster's CA was replaced.
+    /// The certificate was signed by a CA that the peer does not trust, because the cluster's CA was replaced.
     OtherCa,
 }
 
 impl Refusal {
-    /// All of them.
+    /// All variants.
     pub const ALL: [Self; 5] = [
         Self::Removed,
         Self::OtherKey,
@@ -61,7 +61,7 @@ impl Refusal {
         Self::OtherCa,
     ];
 
-    /// The word on the wire.
+    /// The wire representation.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -73,7 +73,7 @@ impl Refusal {
         }
     }
 
-    /// Reads [`Refusal::word`].
+    /// Parses the result of [`Refusal::word`].
     #[must_use]
     pub fn parse(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|refusal| refusal.word() == word)

@@ -1,24 +1,24 @@
-//! The names of images, as pods and container engines write them.
+//! Parses and normalizes container image references.
 
-/// The registry of images whose name says none.
+/// The default registry.
 pub const DOCKER_HUB: &str = "docker.io";
 
-/// The folder of Docker Hub whose images may be named without it.
+/// The Docker Hub namespace of official images, which a reference may omit.
 const OFFICIAL: &str = "library/";
 
-/// The parts of an image's name.
+/// The parts of an image reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ImageName<'a> {
-    /// Registry and repository as they were written: `reg.example:5000/shop/web`.
+    /// Registry and repository as written, such as `reg.example:5000/shop/web`.
     pub name: &'a str,
-    /// What follows the colon: `1.2`.
+    /// The tag, such as `1.2`.
     pub tag: Option<&'a str>,
-    /// What follows the `@`: `sha256:…`.
+    /// The digest, such as `sha256:…`.
     pub digest: Option<&'a str>,
 }
 
 impl<'a> ImageName<'a> {
-    /// Splits a name. Whether the parts may be called so is for the container engine to judge.
+    /// Splits an image reference. Validation is left to Docker.
     #[must_use]
     pub fn parse(text: &'a str) -> Self {
         let (text, digest) = match text.split_once('@') {
@@ -33,7 +33,7 @@ impl<'a> ImageName<'a> {
         Self { name, tag, digest }
     }
 
-    /// The registry and the path in it.
+    /// Splits the name into registry and repository path.
     fn place(&self) -> (&'a str, &'a str) {
         match self.name.split_once('/') {
             Some((first, rest)) if first.contains(['.', ':']) || first == "localhost" => {
@@ -43,13 +43,13 @@ impl<'a> ImageName<'a> {
         }
     }
 
-    /// The registry that the image comes from: `docker.io` if the name says none.
+    /// The image's registry; `docker.io` if the reference names none.
     #[must_use]
     pub fn registry(&self) -> &'a str {
         self.place().0
     }
 
-    /// The path of the repository in its registry, without the `library/` of Docker Hub.
+    /// The repository path within the registry, without Docker Hub's `library/` prefix.
     #[must_use]
     pub fn repository(&self) -> &'a str {
         let (registry, path) = self.place();
@@ -66,7 +66,7 @@ impl<'a> ImageName<'a> {
         }
     }
 
-    /// One text for all names of one image: `web` and `docker.io/library/web:latest` give the same.
+    /// The normalized reference: `web` and `docker.io/library/web:latest` give the same result.
     #[must_use]
     pub fn canonical(&self) -> String {
         let (registry, path) = (self.registry(), self.repository());
@@ -77,7 +77,7 @@ impl<'a> ImageName<'a> {
     }
 }
 
-/// A registry's host under one name: Docker Hub has several.
+/// Normalizes a registry host: Docker Hub has several host names.
 #[must_use]
 pub fn registry(host: &str) -> &str {
     match host {

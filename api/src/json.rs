@@ -1,10 +1,10 @@
-//! Reading fields of JSON objects by pointer; what is absent or of another type reads as empty.
+//! Reads fields of JSON objects by JSON pointer. A field that is missing or has another type reads as empty.
 
 use serde_json::{Map, Value};
 
 use crate::{Key, Kind};
 
-/// What is at a pointer, if anything is. [`Value::pointer`] copies each of its parts to unescape it.
+/// The value at `pointer`, if any. Faster than [`Value::pointer`], which allocates to unescape each segment.
 fn find<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
     if pointer.contains('~') {
         return value.pointer(pointer);
@@ -17,13 +17,13 @@ fn find<'a>(value: &'a Value, pointer: &str) -> Option<&'a Value> {
     })
 }
 
-/// What is at a pointer, or null.
+/// The value at `pointer`, or null.
 #[must_use]
 pub fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
     find(value, pointer).unwrap_or(&Value::Null)
 }
 
-/// The text at a pointer, or the empty one.
+/// The string at `pointer`, or `""`.
 #[must_use]
 pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
     find(value, pointer)
@@ -31,13 +31,13 @@ pub fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// The integer at a pointer, or 0.
+/// The integer at `pointer`, or 0.
 #[must_use]
 pub fn int(value: &Value, pointer: &str) -> i64 {
     find(value, pointer).and_then(Value::as_i64).unwrap_or(0)
 }
 
-/// The boolean at a pointer, or `false`.
+/// The boolean at `pointer`, or `false`.
 #[must_use]
 pub fn flag(value: &Value, pointer: &str) -> bool {
     find(value, pointer)
@@ -45,7 +45,7 @@ pub fn flag(value: &Value, pointer: &str) -> bool {
         .unwrap_or(false)
 }
 
-/// The items of the list at a pointer.
+/// The items of the array at `pointer`.
 #[must_use]
 pub fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
     find(value, pointer)
@@ -53,12 +53,12 @@ pub fn items<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
         .map_or(&[], Vec::as_slice)
 }
 
-/// The texts in the list at a pointer.
+/// The strings in the array at `pointer`.
 pub fn texts<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = &'a str> + use<'a> {
     items(value, pointer).iter().filter_map(Value::as_str)
 }
 
-/// How many items or entries are at a pointer.
+/// The length of the array or map at `pointer`.
 #[must_use]
 pub fn len(value: &Value, pointer: &str) -> usize {
     match at(value, pointer) {
@@ -68,7 +68,7 @@ pub fn len(value: &Value, pointer: &str) -> usize {
     }
 }
 
-/// The entries of the map at a pointer.
+/// The entries of the map at `pointer`.
 pub fn entries<'a>(value: &'a Value, pointer: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
     let map = find(value, pointer).and_then(Value::as_object);
     map.into_iter()
@@ -88,7 +88,7 @@ pub fn namespace(object: &Value) -> &str {
     text(object, "/metadata/namespace")
 }
 
-/// An annotation, or the empty text.
+/// The value of an annotation, or `""`.
 #[must_use]
 pub fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
     let annotations = object.pointer("/metadata/annotations");
@@ -98,13 +98,13 @@ pub fn annotation<'a>(object: &'a Value, key: &str) -> &'a str {
         .unwrap_or_default()
 }
 
-/// An object's identity, given its kind.
+/// The key of an object of the given kind.
 #[must_use]
 pub fn key(kind: Kind, object: &Value) -> Key {
     Key::new(kind, namespace(object), name(object))
 }
 
-/// The condition of a type in `status.conditions`.
+/// The entry of `status.conditions` whose type is `kind`.
 #[must_use]
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     items(object, "/status/conditions")
@@ -112,7 +112,7 @@ pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
         .find(|condition| text(condition, "/type") == kind)
 }
 
-/// The owner that controls an object: its kind and name.
+/// The kind and name of the object's controlling owner.
 #[must_use]
 pub fn controller(object: &Value) -> Option<(&str, &str)> {
     let owners = items(object, "/metadata/ownerReferences");
@@ -131,7 +131,7 @@ pub fn controls(owner: &Value, object: &Value) -> bool {
             .any(|o| flag(o, "/controller") && text(o, "/uid") == uid)
 }
 
-/// The map under `field` of `parent`, made if it is not there.
+/// The map under `field` of `parent`, created if it is missing or null.
 pub fn map_at<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<String, Value>> {
     let entry = parent
         .as_object_mut()?
@@ -143,8 +143,8 @@ pub fn map_at<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<Stri
     entry.as_object_mut()
 }
 
-/// The key that `serde_json` keeps for itself, in quotes, if a text that it has written has it. It cannot read a map
-/// again that begins with this key.
+/// Returns `serde_json`'s reserved key, in quotes, if the serialized JSON contains it. `serde_json` cannot parse a map
+/// that begins with this key.
 #[must_use]
 pub fn reserved_key(json: &[u8]) -> Option<&'static str> {
     const KEY: &str = r#""$serde_json::private::RawValue":"#;
@@ -152,11 +152,11 @@ pub fn reserved_key(json: &[u8]) -> Option<&'static str> {
     has_it.then(|| KEY.trim_end_matches(':'))
 }
 
-/// Whether lists and maps in a JSON text nest deeper than so many levels.
+/// Whether arrays and maps in `json` are nested more than `levels` deep.
 #[must_use]
 pub fn is_deeper(json: &[u8], levels: usize) -> bool {
     let opens = |byte: &u8| matches!(byte, b'{' | b'[');
-    // Counting is many times faster than following, and is enough for most texts.
+    // Fast path: most documents have fewer opening brackets than `levels`, and counting is much faster than scanning.
     let count =
         |bytes: &[u8]| usize::from(bytes.iter().map(|byte| u8::from(opens(byte))).sum::<u8>());
     if json.chunks(128).map(count).sum::<usize>() <= levels {

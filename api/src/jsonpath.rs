@@ -1,21 +1,21 @@
-//! The part of kubectl's JSONPath that people use: fields, `[0]`, `[-1:]`, `[*]`, `.*`, `['a.b']`,
-//! `[?(@.type=="Ready")]`, `{range …}{end}` and texts. The rest is refused by name.
+//! The commonly used subset of kubectl's JSONPath: fields, `[0]`, `[-1:]`, `[*]`, `.*`, `['a.b']`,
+//! `[?(@.type=="Ready")]`, `{range …}{end}` and string literals. Other syntax is rejected with an error that names it.
 
 mod parse;
 
 use serde_json::Value;
 
-/// What a text is not, or what of JSONPath it asks for that is not supported.
+/// A JSONPath expression is invalid or uses unsupported syntax.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("jsonpath {text:?}: {why}")]
 pub struct PathError {
-    /// The text.
+    /// The expression.
     pub text: String,
-    /// What is wrong with it.
+    /// The reason for the rejection.
     pub why: String,
 }
 
-/// A template: texts, and paths in braces.
+/// A JSONPath template: literal text mixed with paths in braces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
 
@@ -26,7 +26,7 @@ enum Part {
     Range(Path, Vec<Part>),
 }
 
-/// Steps from a value to others.
+/// A JSONPath expression: a sequence of steps that selects values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Path(Vec<Step>);
 
@@ -34,7 +34,7 @@ pub struct Path(Vec<Step>);
 enum Step {
     Field(String),
     Index(i64),
-    /// From an index up to another; negative ones count from the end.
+    /// A half-open index range; negative indexes count from the end.
     Slice(isize, isize),
     All,
     Where {
@@ -46,15 +46,15 @@ enum Step {
 }
 
 impl Template {
-    /// Reads a template. As in kubectl, the braces around a single path may be left out.
+    /// Parses a template. As in kubectl, the braces around a single path are optional.
     ///
     /// # Errors
-    /// [`PathError`] for what is none, or is not supported.
+    /// [`PathError`] if the syntax is invalid or unsupported.
     pub fn parse(text: &str) -> Result<Self, PathError> {
         parse::template(text).map(Self)
     }
 
-    /// Fills it in. A field that does not exist leaves nothing.
+    /// Renders the template for `value`. Missing fields produce no output.
     #[must_use]
     pub fn render(&self, value: &Value) -> String {
         let mut out = String::new();
@@ -64,24 +64,24 @@ impl Template {
 }
 
 impl Path {
-    /// Reads one path: `{.status.phase}` or `.status.phase`.
+    /// Parses a single path: `{.status.phase}` or `.status.phase`.
     ///
     /// # Errors
-    /// [`PathError`] for what is none, or is not supported.
+    /// [`PathError`] if the syntax is invalid or unsupported.
     pub fn parse(text: &str) -> Result<Self, PathError> {
         match parse::template(text)?.as_slice() {
             [Part::Path(path)] => Ok(path.clone()),
             _ => Err(PathError {
                 text: text.to_owned(),
-                why: "it is not one path".to_owned(),
+                why: "expected a single path".to_owned(),
             }),
         }
     }
 
-    /// As [`Path::parse`], also without the dot in front: `metadata.name`.
+    /// Like [`Path::parse`], but the leading dot is optional: `metadata.name`.
     ///
     /// # Errors
-    /// As for [`Path::parse`].
+    /// Same as [`Path::parse`].
     pub fn parse_relaxed(text: &str) -> Result<Self, PathError> {
         let bare = text.trim_start_matches('{').trim_end_matches('}');
         match bare.starts_with(['.', '[', '$', '@']) {
@@ -90,7 +90,7 @@ impl Path {
         }
     }
 
-    /// The values that it leads to.
+    /// The values that the path selects.
     #[must_use]
     pub fn find<'a>(&self, value: &'a Value) -> Vec<&'a Value> {
         let mut found = vec![value];
@@ -150,7 +150,7 @@ fn children(value: &Value) -> Vec<&Value> {
     }
 }
 
-/// A number equals its text: people write `@.port=="80"` as well as `@.port==80`.
+/// Compares loosely: a number equals its string form, because users write both `@.port=="80"` and `@.port==80`.
 fn same(found: &Value, wanted: &Value) -> bool {
     found == wanted || shown(found) == shown(wanted)
 }
@@ -172,7 +172,7 @@ fn render(parts: &[Part], value: &Value, out: &mut String) {
     }
 }
 
-/// Texts bare, all else as JSON.
+/// Formats a value for output: strings without quotes, null as nothing, anything else as JSON.
 #[must_use]
 pub fn shown(value: &Value) -> String {
     match value.as_str() {
@@ -240,9 +240,9 @@ mod tests {
             ),
             (
                 "{.items[?(@.n>1)]}",
-                "jsonpath \"{.items[?(@.n>1)]}\": filters know only == and !=",
+                "jsonpath \"{.items[?(@.n>1)]}\": filters support only == and !=",
             ),
-            ("{.a", "jsonpath \"{.a\": a brace is not closed"),
+            ("{.a", "jsonpath \"{.a\": unclosed brace"),
             (
                 "{range .items[*]}",
                 "jsonpath \"{range .items[*]}\": {range} without {end}",

@@ -1,6 +1,5 @@
-//! The one table of the kinds that are served: names, scope, verbs' subresources.
-//! Adding a kind starts with a row here; what is particular about it is in `engine/src/kinds/`.
-//! The kinds that users define come behind the table, in `kind/custom.rs`.
+//! The table of built-in kinds: names, scope and subresources. To add a kind, add a row here and put its specific logic
+//! in the engine's `kinds` module. Custom kinds are numbered after the table; see the `custom` submodule.
 
 mod custom;
 
@@ -8,22 +7,22 @@ use std::fmt;
 
 pub use custom::CustomKind;
 
-/// A kind of object that Skiff serves: its place in the table, or behind it. The order is that of keys, and
-/// holds for this process only: what is stored names a kind by its [`Kind::stored_name`].
+/// A kind of object that Skiff serves: an index into the table of built-in kinds, or beyond it for a custom kind. The
+/// index determines key order and is valid only within this process. Stored data uses [`Kind::stored_name`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Kind(u16);
 
-/// Whether the objects of a kind live in namespaces.
+/// Whether a kind is namespaced or cluster-scoped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// One flat set of names.
+    /// Names are unique across the cluster.
     Cluster,
-    /// A set of names for each namespace.
+    /// Names are unique within a namespace.
     Namespaced,
 }
 
 impl Scope {
-    /// Kubernetes' word for it.
+    /// The name that Kubernetes uses for the scope.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -33,30 +32,30 @@ impl Scope {
     }
 }
 
-/// A part of an object, or an action on it, with a path of its own.
+/// A part of an object, or an action on it, that has its own API path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subresource {
-    /// What controllers and agents report; the main path cannot write it.
+    /// The status reported by controllers and agents. Writes to the main resource cannot change it.
     Status,
     /// The replica count as `autoscaling/v1 Scale`.
     Scale,
     /// A container's output.
     Log,
-    /// Deletion that may be refused by a disruption budget (`policy/v1 Eviction`).
+    /// A deletion that respects disruption budgets (`policy/v1 Eviction`).
     Eviction,
     /// The scheduler's assignment of a pod to a node.
     Binding,
-    /// A new token of a ServiceAccount (`authentication.k8s.io/v1 TokenRequest`).
+    /// Issues a token for a ServiceAccount (`authentication.k8s.io/v1 TokenRequest`).
     Token,
-    /// The verdict on a CertificateSigningRequest.
+    /// Approves or denies a CertificateSigningRequest.
     Approval,
-    /// New resources for the containers of a running pod.
+    /// Changes the resource requests and limits of a running pod.
     Resize,
-    /// Containers that are added to a running pod.
+    /// Adds containers to a running pod.
     EphemeralContainers,
-    /// A command in a container.
+    /// Runs a command in a container.
     Exec,
-    /// The streams of a container's main process.
+    /// Attaches to the streams of a container's main process.
     Attach,
     /// TCP connections to a pod.
     PortForward,
@@ -65,7 +64,7 @@ pub enum Subresource {
 }
 
 impl Subresource {
-    /// The last part of its path.
+    /// The last segment of the subresource's URL path.
     #[must_use]
     pub const fn path(self) -> &'static str {
         match self {
@@ -89,36 +88,36 @@ impl Subresource {
     pub const CONNECTING: [Self; 4] = [Self::Exec, Self::Attach, Self::PortForward, Self::Proxy];
 }
 
-/// What discovery says of a kind.
+/// The metadata of a kind, as published by API discovery.
 #[derive(Debug)]
 pub struct KindInfo {
     /// The kind described.
     pub kind: Kind,
-    /// The format of the servers' log that it came with: older servers cannot read it.
+    /// The log format version that introduced the kind. Older servers cannot read objects of it.
     pub since: u16,
     /// The API group; empty for the core group.
     pub group: &'static str,
-    /// The version served. A custom kind may have several, and has none here on servers: see
+    /// The served version. Empty for custom kinds on servers, because they may have several: see
     /// [`Resource`](crate::Resource).
     pub version: &'static str,
     /// The name in `kind:`.
     pub name: &'static str,
-    /// The name in paths.
+    /// The plural name, used in URL paths.
     pub plural: &'static str,
-    /// The name of one.
+    /// The singular name.
     pub singular: &'static str,
-    /// What `kubectl get` accepts besides.
+    /// Abbreviations that `kubectl get` accepts.
     pub short_names: &'static [&'static str],
-    /// Cluster-wide or by namespace.
+    /// Whether the kind is cluster-scoped or namespaced.
     pub scope: Scope,
-    /// Groups of kinds: `all`.
+    /// The categories that the kind belongs to, such as `all`.
     pub categories: &'static [&'static str],
     /// The subresources served.
     pub subresources: &'static [Subresource],
 }
 
 impl KindInfo {
-    /// `v1`, `apps/v1`: the text of `apiVersion:`.
+    /// The value of `apiVersion`, such as `v1` or `apps/v1`.
     #[must_use]
     pub fn api_version(&self) -> String {
         if self.group.is_empty() {
@@ -128,7 +127,7 @@ impl KindInfo {
         }
     }
 
-    /// `deployments.apps`, `pods`: how messages name the resource.
+    /// The resource name used in messages, such as `deployments.apps` or `pods`.
     #[must_use]
     pub fn qualified(&self) -> String {
         if self.group.is_empty() {
@@ -151,16 +150,16 @@ use Subresource::{
     Resize, Scale, Status, Token,
 };
 
-/// Makes a constant and a row of the table of each kind. The version is `v1` unless the row names one.
+/// Generates a `Kind` constant and a `TABLE` row for each kind. The version defaults to `v1`.
 macro_rules! kinds {
     ($($kind:ident, $since:literal, $group:literal $(/ $version:literal)?, $plural:literal, $singular:literal, $short:expr, $scope:ident,
        $categories:expr, $subresources:expr;)*) => {
-        /// The rows, by name.
+        /// Assigns each kind its index in `TABLE`.
         #[repr(u16)]
         enum Row { $($kind),* }
 
-        #[expect(missing_docs, reason = "each is the Kubernetes kind of that name")]
-        #[expect(non_upper_case_globals, reason = "they read as the kinds' names")]
+        #[expect(missing_docs, reason = "each constant is the Kubernetes kind of that name")]
+        #[expect(non_upper_case_globals, reason = "the constants are spelled like the kinds")]
         impl Kind {
             $(pub const $kind: Self = Self(Row::$kind as u16);)*
         }
@@ -231,19 +230,19 @@ kinds! {
 }
 
 impl Kind {
-    /// Every kind of the table, in its order.
+    /// All built-in kinds, in table order.
     pub fn all() -> impl Iterator<Item = Self> {
         TABLE.iter().map(|info| info.kind)
     }
 
-    /// The kinds of a category such as `all`: those of the table, then the discovered ones.
+    /// The kinds in a category such as `all`: built-in kinds first, then discovered custom kinds.
     #[must_use]
     pub fn in_category(category: &str) -> Vec<Self> {
         let own = Self::all().filter(|kind| kind.info().categories.contains(&category));
         own.chain(custom::in_category(category)).collect()
     }
 
-    /// What is known of the kind by itself.
+    /// The kind's metadata.
     #[must_use]
     pub fn info(self) -> &'static KindInfo {
         match TABLE.get(usize::from(self.0)) {
@@ -262,8 +261,8 @@ impl Kind {
         found.or_else(|| custom::discovered(|info| is_it(&info)))
     }
 
-    /// Finds a kind by its group, empty for the core group, and `kind`, whatever the version: it is
-    /// the same object in each.
+    /// Finds a built-in kind by API group (empty for the core group) and `kind`. The version is ignored, because all
+    /// versions refer to the same objects.
     #[must_use]
     pub fn in_group(group: &str, name: &str) -> Option<Self> {
         TABLE
@@ -272,8 +271,8 @@ impl Kind {
             .map(|info| info.kind)
     }
 
-    /// Finds a kind of the table by its name alone. References of objects carry a group, and kinds of
-    /// other groups may have the same name: see [`Kind::in_group`].
+    /// Finds a built-in kind by name alone. To resolve an object reference use [`Kind::in_group`], because a kind in
+    /// another group may have the same name.
     #[must_use]
     pub fn by_name(name: &str) -> Option<Self> {
         TABLE
@@ -282,7 +281,7 @@ impl Kind {
             .map(|info| info.kind)
     }
 
-    /// Finds a kind by the path parts of its resource.
+    /// Finds a built-in kind by the group, version and plural name in a URL path.
     #[must_use]
     pub fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
         TABLE
@@ -291,8 +290,8 @@ impl Kind {
             .map(|info| info.kind)
     }
 
-    /// Finds a kind by anything that people type for it: `po`, `pod`, `pods`, `Pod`,
-    /// `deployments.apps`, `deployments.v1.apps`.
+    /// Finds a kind by any name that users may type: `po`, `pod`, `pods`, `Pod`, `deployments.apps`,
+    /// `deployments.v1.apps`.
     #[must_use]
     pub fn by_alias(alias: &str) -> Option<Self> {
         let alias = alias.to_ascii_lowercase();

@@ -1,4 +1,4 @@
-//! An object's labels in the smallest form that can be matched against.
+//! A compact representation of an object's labels, for selector matching.
 
 use serde_json::Value;
 
@@ -14,20 +14,20 @@ impl Labels {
         self.0.get(at).map(|(_, value)| value.as_ref())
     }
 
-    /// All labels, by key.
+    /// All labels, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0
             .iter()
             .map(|(key, value)| (key.as_ref(), value.as_ref()))
     }
 
-    /// Whether there is none.
+    /// Whether there are no labels.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether all of `others` are among these, with the same values.
+    /// Whether every label in `others` is present here with the same value.
     #[must_use]
     pub fn contains(&self, others: &Self) -> bool {
         others
@@ -35,7 +35,7 @@ impl Labels {
             .all(|(key, value)| self.get(key) == Some(value))
     }
 
-    /// Reads a JSON object of strings; anything else in it is left out.
+    /// Reads labels from a JSON object. Values that are not strings are skipped.
     #[must_use]
     pub fn from_json(value: Option<&Value>) -> Self {
         let map = value.and_then(Value::as_object);

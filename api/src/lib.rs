@@ -1,5 +1,5 @@
-//! The words of Skiff: kinds and their names, keys, objects in wire form, quantities, selectors,
-//! times, `Status` errors, manifests, images' names, gateways and canaries. Knows nothing of the other crates and does no I/O.
+//! The API types shared by all of Skiff: kinds, keys, objects in wire form, quantities, selectors, times, `Status`
+//! errors, manifests, image references, gateways and canaries. Depends on no other Skiff crate and does no I/O.
 
 pub mod autoscaler;
 pub mod canary;
@@ -53,5 +53,5 @@ pub use view::{
     STRANDED, ServiceView, View,
 };
 
-/// Kubernetes' typed API, as the wire types of the kinds that Skiff serves.
+/// The typed Kubernetes API: the wire types of the kinds that Skiff serves.
 pub use k8s_openapi;

@@ -1,8 +1,8 @@
-//! Manifests: YAML or JSON texts → documents, each with its place in the file.
+//! Parses YAML or JSON manifests into documents, each with its source location. Takes text and never reads files.
 //!
-//! Reads texts only, never files. Refuses what YAML leaves open and people get wrong: a key twice
-//! in one mapping, tags, numbers that JSON cannot hold. Alias bombs and endless nesting end in an
-//! error of the parser. Scalars mean what YAML 1.2 says, but where no text can be what YAML 1.1 says.
+//! Rejects error-prone YAML: duplicate keys, tags, and numbers that JSON cannot represent. Alias bombs and excessive
+//! nesting produce an error. Scalars follow YAML 1.2, except in fields that cannot hold a string, where YAML 1.1 forms
+//! are accepted too.
 
 mod aliases;
 mod emit;
@@ -28,13 +28,13 @@ use crate::kind::Kind;
 /// One object of a manifest.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Document {
-    /// Where it stands.
+    /// The source location of the document.
     pub place: Place,
-    /// Its `apiVersion`.
+    /// The object's `apiVersion`.
     pub api_version: String,
-    /// Its `kind`.
+    /// The object's `kind`.
     pub kind: String,
-    /// All of it.
+    /// The complete object.
     pub value: Value,
 }
 
@@ -63,14 +63,14 @@ impl Document {
     }
 }
 
-/// A place in a manifest, `web.yaml:12` or `web.yaml:12:5`. Lines and columns count from 1.
+/// A source location in a manifest, such as `web.yaml:12` or `web.yaml:12:5`. Lines and columns start at 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// The file as the user named it.
+    /// The file name as the user gave it.
     pub file: Arc<str>,
-    /// The line.
+    /// The line number.
     pub line: usize,
-    /// The column, where it is known.
+    /// The column number, if known.
     pub column: Option<usize>,
 }
 
@@ -81,23 +81,23 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why a text is not a manifest.
+/// An error from parsing a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// It is neither YAML nor JSON, or a kind of YAML that is refused.
+    /// The text is neither valid YAML nor JSON, or uses a YAML feature that is rejected.
     #[error("{place}: {message}")]
     Syntax {
-        /// Where.
+        /// The location of the error.
         place: Place,
-        /// What the parser says.
+        /// The parser's message.
         message: String,
     },
-    /// A document is no Kubernetes object.
+    /// A document is not a Kubernetes object.
     #[error("{place}: {what}; every object needs apiVersion and kind")]
     NoObject {
         /// Where the document begins.
         place: Place,
-        /// What is wrong.
+        /// A description of the problem.
         what: &'static str,
     },
 }

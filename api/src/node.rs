@@ -1,6 +1,6 @@
-//! Which labels an agent may set on its own Node. The same as Kubernetes allows a kubelet.
+//! The labels that an agent may set on its own Node; the same ones that Kubernetes allows a kubelet to set.
 
-/// Labels of Kubernetes' own that tell what a machine is.
+/// The well-known Kubernetes labels that describe a machine.
 const KUBERNETES: [&str; 11] = [
     "kubernetes.io/hostname",
     "kubernetes.io/os",
@@ -15,11 +15,11 @@ const KUBERNETES: [&str; 11] = [
     "node.kubernetes.io/instance-type",
 ];
 
-/// Nodes with the same value of this label run on one machine, and share its ports.
+/// Nodes with the same value of this label run on the same machine and share its ports.
 pub const MACHINE_LABEL: &str = "skiff.io/machine";
 
-/// Labels of before, which old manifests still select by: what each is called today, and the version
-/// of Kubernetes since which it is.
+/// Deprecated node labels that old manifests still use: the old name, the current name, and the Kubernetes version that
+/// deprecated the old one.
 pub const OLD_LABELS: [(&str, &str, &str); 5] = [
     ("beta.kubernetes.io/arch", "kubernetes.io/arch", "v1.14"),
     ("beta.kubernetes.io/os", "kubernetes.io/os", "v1.14"),
@@ -40,9 +40,8 @@ pub const OLD_LABELS: [(&str, &str, &str); 5] = [
     ),
 ];
 
-/// Whether a node may set the label on its own Node. Of the labels under `kubernetes.io` and `k8s.io`
-/// it may set only those that describe the machine. `node-restriction.kubernetes.io/…` is for
-/// administrators, who can rely on it.
+/// Whether an agent may set the label on its own Node. Under `kubernetes.io` and `k8s.io`, only labels that describe
+/// the machine are allowed. So administrators can rely on `node-restriction.kubernetes.io/…` labels.
 #[must_use]
 pub fn is_nodes_own_label(label: &str) -> bool {
     let Some((domain, _)) = label.split_once('/') else {

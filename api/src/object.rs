@@ -1,9 +1,8 @@
-//! An object of any kind, in wire form.
+//! An object of any kind, held as serialized JSON.
 //!
-//! The bytes are the object's JSON with sorted keys and without `metadata.resourceVersion`, which
-//! is known only when the write is applied: it is spliced in when the object is written out.
-//! So answering a read copies bytes and encodes nothing. Before the JSON of a custom resource is a line that
-//! names its kind, so that the bytes can be read without its definition.
+//! The JSON has sorted keys and no `metadata.resourceVersion`. The revision is known only once the write is applied, so
+//! it is spliced in on output. Serving a read therefore copies bytes and encodes nothing. The JSON of a custom resource
+//! is preceded by a line with its kind's stored name, so that it can be decoded without its CustomResourceDefinition.
 
 mod bind;
 
@@ -21,18 +20,18 @@ use crate::key::{Key, Revision};
 use crate::kind::Kind;
 use crate::view::{Meta, NodeView, PodView, ServiceView, View};
 
-/// Why a value is not an object that Skiff can hold.
+/// Why a value cannot be converted to an [`Object`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The text is not JSON.
     #[error("not a JSON object: {0}")]
     Json(String),
-    /// `apiVersion` and `kind` name nothing that is served.
+    /// Skiff does not serve this `apiVersion` and `kind`.
     #[error("no matches for kind {kind:?} in version {api_version:?}")]
     UnknownKind {
-        /// As written.
+        /// The `apiVersion` that was given.
         api_version: String,
-        /// As written.
+        /// The `kind` that was given.
         kind: String,
     },
     /// There is no `metadata.name`.
@@ -52,16 +51,16 @@ struct Data {
     meta: Meta,
     view: View,
     body: Box<[u8]>,
-    /// Where in `body` the JSON begins.
+    /// The offset in `body` at which the JSON begins.
     json: usize,
-    /// Where in `body` the resourceVersion belongs: right behind `"metadata":{`.
+    /// The offset in `body` at which to insert the resourceVersion: directly after `"metadata":{`.
     splice: usize,
 }
 
-/// How the JSON of nearly every object begins: few fields come before this one.
+/// The prefix of nearly every object's JSON, because few field names sort before `apiVersion`.
 const VERSION: &[u8] = b"{\"apiVersion\":\"";
 
-/// What of a stored object is read at once.
+/// The fields of a stored object that are always parsed on load.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Parts<'a> {
@@ -74,10 +73,10 @@ struct Parts<'a> {
 }
 
 impl Object {
-    /// Makes an object of a JSON value; a `metadata.resourceVersion` in it is dropped.
+    /// Creates an object from a JSON value, dropping its `metadata.resourceVersion`.
     ///
     /// # Errors
-    /// [`Malformed`] if it has no name or is of no kind that is served.
+    /// [`Malformed`] if the name is missing or the kind is not served.
     pub fn from_value(value: Value) -> Result<Self, Malformed> {
         let kind = find_kind(
             json::text(&value, "/apiVersion"),
@@ -86,10 +85,11 @@ impl Object {
         Self::new(kind, value, None)
     }
 
-    /// Makes an object of this kind, with these `metadata.managedFields`, as JSON, if the value has none.
+    /// Creates an object of the given kind. `owners`, if given, is the serialized JSON to store as
+    /// `metadata.managedFields`.
     ///
     /// # Errors
-    /// [`Malformed`] if it has no name.
+    /// [`Malformed`] if the name is missing.
     pub fn new(kind: Kind, mut value: Value, owners: Option<&str>) -> Result<Self, Malformed> {
         let key = read_key(kind, &value)?;
         if let Some(Value::Object(meta)) = value.get_mut("metadata") {
@@ -110,7 +110,7 @@ impl Object {
             key,
             meta: Meta::read(&value),
             view: View::read(kind, &value),
-            // A copy has the exact size, whatever the allocator does with a shrunk buffer.
+            // Copy to get an allocation of the exact size. Shrinking the buffer may not release the spare memory.
             body: body.as_slice().into(),
             json,
             splice,
@@ -121,11 +121,11 @@ impl Object {
         })
     }
 
-    /// Reads what [`Object::body`] gave. The bytes stay what they are: every server that holds an
-    /// object holds the same ones, whatever a number in them would be written as again.
+    /// The inverse of [`Object::body`]. The bytes are kept unchanged, so that all servers hold identical bytes even if
+    /// a number would serialize differently.
     ///
     /// # Errors
-    /// [`Malformed`] if the text is not such an object.
+    /// [`Malformed`] if the bytes are not a stored object.
     pub fn from_body(body: &[u8]) -> Result<Self, Malformed> {
         let malformed = |err: serde_json::Error| Malformed::Json(err.to_string());
         let (name, json) = split_name(body);
@@ -155,7 +155,7 @@ impl Object {
             json: body.len() - json.len(),
             meta: Meta::read(&value),
             view,
-            // Behind the brace that the metadata begins with.
+            // The offset just after the opening brace of `metadata`.
             splice: metadata.as_ptr().addr() - body.as_ptr().addr() + 1,
             body: body.into(),
         };
@@ -165,44 +165,44 @@ impl Object {
         })
     }
 
-    /// The same object as of another revision.
+    /// Returns the object with its revision set to `revision`.
     #[must_use]
     pub fn with_revision(mut self, revision: Revision) -> Self {
         self.revision = revision;
         self
     }
 
-    /// Its identity.
+    /// The object's key.
     #[must_use]
     pub fn key(&self) -> &Key {
         &self.data.key
     }
 
-    /// Its kind.
+    /// The object's kind.
     #[must_use]
     pub fn kind(&self) -> Kind {
         self.data.key.kind
     }
 
-    /// The write that made it so; 0 before it was applied.
+    /// The revision of the write that produced this version of the object; 0 until that write is applied.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.revision
     }
 
-    /// The parsed part of its metadata.
+    /// The parsed metadata fields.
     #[must_use]
     pub fn meta(&self) -> &Meta {
         &self.data.meta
     }
 
-    /// The parsed summary of its kind.
+    /// The parsed, kind-specific summary of the object.
     #[must_use]
     pub fn view(&self) -> &View {
         &self.data.view
     }
 
-    /// The summary, if it is a pod.
+    /// The parsed summary, if the object is a Pod.
     #[must_use]
     pub fn pod(&self) -> Option<&PodView> {
         let View::Pod(pod) = &self.data.view else {
@@ -211,7 +211,7 @@ impl Object {
         Some(pod)
     }
 
-    /// The summary, if it is a node.
+    /// The parsed summary, if the object is a Node.
     #[must_use]
     pub fn node(&self) -> Option<&NodeView> {
         let View::Node(node) = &self.data.view else {
@@ -220,7 +220,7 @@ impl Object {
         Some(node)
     }
 
-    /// The summary, if it is a service.
+    /// The parsed summary, if the object is a Service.
     #[must_use]
     pub fn service(&self) -> Option<&ServiceView> {
         let View::Service(service) = &self.data.view else {
@@ -229,7 +229,7 @@ impl Object {
         Some(service)
     }
 
-    /// The kind that it defines, if it is a CustomResourceDefinition.
+    /// The parsed definition, if the object is a CustomResourceDefinition.
     #[must_use]
     pub fn definition(&self) -> Option<&Definition> {
         let View::Definition(definition) = &self.data.view else {
@@ -238,13 +238,14 @@ impl Object {
         Some(definition)
     }
 
-    /// Its JSON without the resourceVersion, behind the name of a custom kind: the form that is stored.
+    /// The stored form: the JSON without resourceVersion. For a custom resource, a line with the kind's name comes
+    /// first.
     #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.data.body
     }
 
-    /// Its `apiVersion`.
+    /// The object's `apiVersion`.
     #[must_use]
     pub fn api_version(&self) -> String {
         match self.stored_version() {
@@ -263,21 +264,21 @@ impl Object {
         std::str::from_utf8(rest.get(..end)?).ok()
     }
 
-    /// Appends its JSON, resourceVersion included.
+    /// Appends the object's JSON, including resourceVersion, to `out`.
     pub fn write_json(&self, out: &mut Vec<u8>) {
         let (head, tail) = self.data.body.split_at(self.data.splice);
         out.reserve(self.data.body.len() + 48);
         out.extend_from_slice(head.get(self.data.json..).unwrap_or_default());
         if self.revision != Revision(0) {
             out.extend_from_slice(b"\"resourceVersion\":\"");
-            // A vector takes every write.
+            // Writing to a `Vec` cannot fail.
             drop(serde_json::to_writer(&mut *out, &self.revision.0));
             out.extend_from_slice(b"\",");
         }
         out.extend_from_slice(tail);
     }
 
-    /// Its JSON, resourceVersion included.
+    /// The object's JSON, including resourceVersion.
     #[must_use]
     pub fn to_json(&self) -> Vec<u8> {
         let mut out = Vec::new();
@@ -285,14 +286,14 @@ impl Object {
         out
     }
 
-    /// Its value, resourceVersion included.
+    /// The object as a JSON value, including resourceVersion.
     #[must_use]
     #[expect(clippy::expect_used, reason = "the bytes were written by this module")]
     pub fn to_value(&self) -> Value {
         serde_json::from_slice(&self.to_json()).expect("an object's bytes are JSON")
     }
 
-    /// Whether both have the same content, at whatever revisions.
+    /// Whether both objects have the same content, ignoring their revisions.
     #[must_use]
     pub fn same_content(&self, other: &Self) -> bool {
         self.data.body == other.data.body
@@ -305,7 +306,7 @@ impl fmt::Debug for Object {
     }
 }
 
-/// Equal content at equal revisions.
+/// Objects are equal if both content and revision are equal.
 impl PartialEq for Object {
     fn eq(&self, other: &Self) -> bool {
         self.revision == other.revision && self.same_content(other)
@@ -325,7 +326,7 @@ fn find_kind(api_version: &str, kind: &str) -> Result<Kind, Malformed> {
     })
 }
 
-/// The name of the kind before the JSON, if there is one, and the JSON.
+/// Splits a stored body into the custom kind's name, if present, and the JSON.
 fn split_name(body: &[u8]) -> (Option<&str>, &[u8]) {
     if body.first().is_none_or(|first| *first == b'{') {
         return (None, body);
@@ -345,7 +346,7 @@ fn read_key(kind: Kind, value: &Value) -> Result<Key, Malformed> {
     Ok(Key::new(kind, text(&meta["namespace"]), name))
 }
 
-/// Serialises the top level by hand, to know behind which brace `metadata` begins.
+/// Serializes the top level by hand and returns the offset just after the opening brace of `metadata`.
 fn write_sorted(
     fields: &Map<String, Value>,
     owners: Option<&str>,
@@ -370,7 +371,7 @@ fn write_sorted(
     Ok(splice)
 }
 
-/// Appends metadata with `managedFields` at their place among the other fields.
+/// Appends `meta`, inserting `owners` as `managedFields` in sorted key order.
 fn write_metadata(
     meta: &Map<String, Value>,
     owners: &str,
@@ -398,7 +399,7 @@ fn write_metadata(
     if !is_written {
         write_owners(out);
     }
-    // In the place of the last comma.
+    // Replace the trailing comma with the closing brace.
     out.pop();
     out.push(b'}');
     Ok(())

@@ -1,6 +1,6 @@
-//! Bodies in Kubernetes' protobuf, read as the JSON value that a JSON client would have sent. Typed clients
-//! in Go send them: Helm, operators and `kubectl create`. Which field has which number is in the
-//! [`schema`]. Fields that it doesn't know are skipped, as in Kubernetes.
+//! Decodes request bodies in Kubernetes' protobuf encoding into the equivalent JSON value. Typed Go clients such as
+//! Helm, operators and `kubectl create` send this encoding. Field numbers come from the [`schema`]. Unknown fields are
+//! skipped, as in Kubernetes.
 
 mod wire;
 
@@ -15,66 +15,66 @@ use serde_json::{Map, Value};
 use crate::schema::{self, Field, Node, Type};
 use wire::{Content, Fields};
 
-/// The first bytes of every body.
+/// The magic prefix of every protobuf body.
 pub const MAGIC: &[u8] = b"k8s\0";
-/// How deep messages may nest. Kubernetes' own types need 20 levels.
+/// The maximum nesting depth of messages. Kubernetes' own types need 20 levels.
 const DEPTH_MAX: usize = 64;
-/// Bytes of JSON that the names of fields may take: as many as a body in JSON may have. Two bytes of protobuf
-/// are a field, and a field takes hundreds of bytes of memory.
+/// The limit on the total JSON size of field names; the same as the limit on a JSON body. It bounds memory use: a field
+/// can be two bytes of protobuf but take hundreds of bytes once decoded.
 const NAMES_MAX: usize = 3 << 20;
-/// The media type that the envelope may name.
+/// The only media type that the envelope may declare.
 const MEDIA: &str = "application/vnd.kubernetes.protobuf";
 
-/// Why a body can't be read, and where.
+/// A protobuf decoding error, with the path of the affected field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}{fault}", at(.path))]
 pub struct Unreadable {
-    /// The field, as `spec.containers.image`; empty for the body itself.
+    /// The field path, such as `spec.containers.image`; empty for the body itself.
     path: String,
     fault: Fault,
 }
 
-/// What is wrong with a message.
+/// The cause of a decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum Fault {
     #[error("the body does not begin with \"k8s\\0\"")]
     Magic,
     #[error("no kind {kind:?} is registered for version {version:?}")]
     Kind { kind: String, version: String },
-    #[error("the object is wrapped as {0:?}, which is not supported")]
+    #[error("unsupported content type or encoding {0:?} in the envelope")]
     Wrapping(String),
     #[error("unexpected end of the data")]
     End,
-    #[error("a number is too long")]
+    #[error("varint is too long")]
     Overflow,
-    #[error("a field has the number 0")]
+    #[error("invalid field number 0")]
     FieldNumber,
     #[error("wrong wire type {0}")]
     WireType(u8),
-    #[error("the text is not UTF-8")]
+    #[error("string is not valid UTF-8")]
     Text,
     #[error("the time is out of range")]
     Time,
-    #[error("the embedded JSON can't be read: {0}")]
+    #[error("invalid embedded JSON: {0}")]
     Json(String),
     #[error("messages are nested deeper than {DEPTH_MAX} levels")]
     Depth,
-    #[error("there are too many fields")]
+    #[error("too many fields")]
     Fields,
 }
 
-/// What a body may still become.
+/// The remaining limits while a body is decoded.
 struct Room {
-    /// Levels of messages.
+    /// Remaining nesting levels.
     levels: usize,
-    /// Bytes of names, with their quotes, colon and comma.
+    /// Remaining bytes for field names, counting their quotes, colon and comma.
     names: usize,
 }
 
-/// The JSON value of a body.
+/// Decodes a protobuf body into JSON.
 ///
 /// # Errors
-/// [`Unreadable`] if the body is damaged, or of a type that the schema doesn't have.
+/// [`Unreadable`] if the body is malformed, or its type is not in the schema.
 pub fn decode(body: &[u8]) -> Result<Value, Unreadable> {
     let envelope = Envelope::read(body)?;
     let (version, kind) = (envelope.version, envelope.kind);
@@ -93,7 +93,7 @@ pub fn decode(body: &[u8]) -> Result<Value, Unreadable> {
     Ok(Value::Object(object))
 }
 
-/// `runtime.Unknown`: the type of an object, and its message.
+/// Kubernetes' `runtime.Unknown` envelope: the type of an object and its encoded message.
 #[derive(Default)]
 struct Envelope<'b> {
     version: &'b str,
@@ -133,8 +133,8 @@ impl<'b> Envelope<'b> {
     }
 }
 
-/// Reads the fields of a message into an object. `outer` is the field that holds this message, if JSON has
-/// the message's fields in the object around it; otherwise 0.
+/// Decodes the fields of a message into `object`. If JSON inlines this message into its parent, `outer` is its field
+/// number in the parent; otherwise `outer` is 0.
 fn message(
     bytes: &[u8],
     of: Type<'_>,
@@ -161,7 +161,7 @@ fn message(
     Ok(())
 }
 
-/// Gives a field its content. Go sends all fields that aren't pointers, so an empty one counts as absent.
+/// Decodes one field into `object`. Go always encodes non-pointer fields, so a zero value is treated as absent.
 fn set(
     object: &mut Map<String, Value>,
     field: &Field,
@@ -191,7 +191,7 @@ fn set(
     Ok(())
 }
 
-/// The value of a content. Lists, maps and objects go on from what came `before`; the rest replaces it.
+/// Decodes a field's content. Lists, maps and objects extend the field's previous value, `before`; scalars replace it.
 fn value(
     of: Type<'_>,
     content: Content<'_>,
@@ -238,7 +238,7 @@ fn entries(before: Option<Value>) -> Map<String, Value> {
     }
 }
 
-/// Reads one entry of a map: a message with the key and the value. What it lacks is zero.
+/// Decodes one map entry: a message with a key and a value. A missing key or value is its zero value.
 fn entry(
     bytes: &[u8],
     of: Type<'_>,
@@ -255,7 +255,7 @@ fn entry(
     }
     let mut read = Value::Array(Vec::new());
     if let Node::List(..) = of.node() {
-        // A list in a map is field 1 of a message of its own.
+        // A list that is a map value is wrapped in a message, as field 1.
         for field in Fields(content.bytes()?) {
             if let (1, item) = field? {
                 read = value(of, item, Some(read), room)?;
@@ -268,7 +268,7 @@ fn entry(
     Ok(())
 }
 
-/// A message with the amount as a text.
+/// Decodes a `Quantity`: a message with the amount as a string.
 fn quantity(bytes: &[u8]) -> Result<&str, Fault> {
     let mut text = "0";
     for field in Fields(bytes) {
@@ -279,7 +279,7 @@ fn quantity(bytes: &[u8]) -> Result<&str, Fault> {
     Ok(text)
 }
 
-/// A message that says which of its two values counts.
+/// Decodes an `IntOrString`: a message with a type tag, an integer and a string.
 fn int_or_string(bytes: &[u8]) -> Result<Value, Fault> {
     let (mut is_text, mut number, mut text) = (false, 0, "");
     for field in Fields(bytes) {
@@ -293,7 +293,7 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, Fault> {
     Ok(if is_text { text.into() } else { number.into() })
 }
 
-/// A message with seconds and nanoseconds. Go sends an empty one for a time that isn't set.
+/// Decodes a time: a message with seconds and nanoseconds. Go encodes an unset time as an empty message.
 fn time(bytes: &[u8], print: impl FnOnce(Timestamp) -> String) -> Result<Value, Fault> {
     if bytes.is_empty() {
         return Ok(Value::Null);
@@ -310,7 +310,7 @@ fn time(bytes: &[u8], print: impl FnOnce(Timestamp) -> String) -> Result<Value, 
     Ok(print(at).into())
 }
 
-/// A message with JSON.
+/// Decodes a message that wraps raw JSON.
 fn embedded(bytes: &[u8]) -> Result<Value, Fault> {
     let mut value = Value::Null;
     for field in Fields(bytes) {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why a text is not a quantity.
+/// A string is not a valid quantity.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "quantities must match the regular expression \
@@ -10,27 +10,27 @@ use std::fmt;
 )]
 pub struct InvalidQuantity;
 
-/// A CPU quantity in thousandths of a core, rounded up.
+/// Parses a CPU quantity into thousandths of a core, rounded up.
 ///
 /// # Errors
-/// [`InvalidQuantity`] if the text is not a quantity, or not one that fits.
+/// [`InvalidQuantity`] if the text is malformed or the value is out of range.
 pub fn millicores(text: &str) -> Result<i64, InvalidQuantity> {
     scaled(text, 1000)
 }
 
-/// A memory, storage or count quantity in whole units (bytes), rounded up.
+/// Parses a memory, storage or count quantity into whole units such as bytes, rounded up.
 ///
 /// # Errors
-/// [`InvalidQuantity`] if the text is not a quantity, or not one that fits.
+/// [`InvalidQuantity`] if the text is malformed or the value is out of range.
 pub fn units(text: &str) -> Result<i64, InvalidQuantity> {
     scaled(text, 1)
 }
 
-/// The form in which Kubernetes prints a quantity: the largest suffix of its kind with which it is a whole
-/// number. `0.5` becomes `500m`, `1024Mi` becomes `1Gi`, `1000` becomes `1k`.
+/// Kubernetes' canonical form of a quantity: an integer with the largest possible suffix of the same family (binary or
+/// decimal). `0.5` becomes `500m`, `1024Mi` becomes `1Gi`, `1000` becomes `1k`.
 ///
 /// # Errors
-/// [`InvalidQuantity`] if the text is not a quantity, or not one that fits.
+/// [`InvalidQuantity`] if the text is malformed or the value is out of range.
 pub fn canonical(text: &str) -> Result<String, InvalidQuantity> {
     const UNIT: i128 = 1_000_000_000;
     const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
@@ -77,8 +77,8 @@ fn is_number(text: &str) -> bool {
     digits.peek().is_some() && digits.all(|byte| byte.is_ascii_digit())
 }
 
-/// The quantities that a size with a misspelled unit may stand for: `512MB` gives `512Mi` and `512M`,
-/// `2GiB` gives `2Gi`. The last one is the literal reading. Empty if the text is no such size.
+/// Suggests valid quantities for a size with a misspelled unit: `512MB` gives `512Mi` and `512M`, and `2GiB` gives
+/// `2Gi`. The last suggestion is the literal meaning. Empty if the text does not look like a size.
 #[must_use]
 pub fn corrections(text: &str) -> Vec<String> {
     let Some((number, unit)) = split(text).ok().filter(|(number, _)| is_number(number)) else {
@@ -96,7 +96,7 @@ pub fn corrections(text: &str) -> Vec<String> {
     suffixes.iter().map(with_number).collect()
 }
 
-/// Millicores as people write them: `250m`, `2`.
+/// Formats millicores as a quantity, such as `250m` or `2`.
 #[must_use]
 pub fn format_millicores(millicores: i64) -> String {
     if millicores % 1000 == 0 {
@@ -106,7 +106,7 @@ pub fn format_millicores(millicores: i64) -> String {
     }
 }
 
-/// Bytes with the largest binary suffix that leaves them whole: `64Mi`, `100`.
+/// Formats bytes with the largest binary suffix that divides them exactly, such as `64Mi` or `100`.
 #[must_use]
 pub fn format_bytes(bytes: i64) -> String {
     const SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
@@ -159,7 +159,7 @@ fn split(text: &str) -> Result<(&str, &str), InvalidQuantity> {
     text.split_at_checked(end).ok_or(InvalidQuantity)
 }
 
-/// A decimal number as an integer and the count of its decimals.
+/// Parses a decimal number into its digits as an integer and the number of decimal places.
 fn parse_decimal(text: &str) -> Result<(i128, u32), InvalidQuantity> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let digits = format!("{whole}{fraction}");

@@ -1,4 +1,4 @@
-//! What a path of the API leads to: a kind in one of the versions in which it is served.
+//! API resources: a kind together with one of the versions in which it is served.
 
 use serde_json::Value;
 
@@ -8,7 +8,7 @@ use crate::kind::{Kind, Subresource};
 use crate::object::Object;
 use crate::schema::{self, Type};
 
-/// The fields of an Event that have another name in `events.k8s.io`: the stored name, and the other one.
+/// The Event fields that `events.k8s.io` renames: the stored name, and the name in that group.
 const EVENT_FIELDS: [(&str, &str); 7] = [
     ("count", "deprecatedCount"),
     ("firstTimestamp", "deprecatedFirstTimestamp"),
@@ -26,25 +26,25 @@ pub struct Resource {
     source: Source,
 }
 
-/// Where a version is described.
+/// Where a resource's version is defined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Source {
-    /// In the table of kinds.
+    /// In the table of built-in kinds.
     Table,
-    /// In a CustomResourceDefinition, at this place among its versions.
+    /// In a CustomResourceDefinition, at this index of `spec.versions`.
     Definition(Object, usize),
-    /// In [`EVENT_FIELDS`].
+    /// `events.k8s.io/v1`, converted with [`EVENT_FIELDS`].
     Events,
-    /// In [`autoscaler`].
+    /// `autoscaling/v1`, converted by [`autoscaler`].
     Autoscalers,
 }
 
-/// How a version of a custom kind is defined.
+/// The definition of one version of a custom kind.
 #[derive(Clone, Copy, Debug)]
 pub struct Custom<'a> {
-    /// The words of the version.
+    /// The version's entry in `spec.versions`.
     pub version: &'a Version,
-    /// What its objects are made of.
+    /// The version's schema.
     pub structure: &'a Structure,
 }
 
@@ -56,26 +56,26 @@ impl From<Kind> for Resource {
 }
 
 impl Resource {
-    /// The Events of the core group, as `events.k8s.io/v1` shows them.
+    /// Core Events, served as `events.k8s.io/v1`.
     pub const EVENTS: Self = Self {
         kind: Kind::Event,
         source: Source::Events,
     };
 
-    /// HorizontalPodAutoscalers, as `autoscaling/v1` shows them.
+    /// HorizontalPodAutoscalers, served as `autoscaling/v1`.
     pub const AUTOSCALERS_V1: Self = Self {
         kind: Kind::HorizontalPodAutoscaler,
         source: Source::Autoscalers,
     };
 
-    /// The resources that need no definition.
+    /// All built-in resources.
     pub fn built_in() -> impl Iterator<Item = Self> {
         Kind::all()
             .map(Self::from)
             .chain([Self::EVENTS, Self::AUTOSCALERS_V1])
     }
 
-    /// Finds a built-in resource by the parts of its path.
+    /// Finds a built-in resource by the group, version and plural name in a URL path.
     #[must_use]
     pub fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
         match (group, version, plural) {
@@ -85,7 +85,7 @@ impl Resource {
         }
     }
 
-    /// The versions that a CustomResourceDefinition serves.
+    /// One resource for each version that a CustomResourceDefinition serves.
     pub fn defined_by(definition: &Object) -> impl Iterator<Item = Self> {
         definition.definition().into_iter().flat_map(|defined| {
             let versions = defined.versions.iter().enumerate();
@@ -124,7 +124,7 @@ impl Resource {
         self.defined()?.versions.get(self.place()?.1)
     }
 
-    /// How it is defined, if it is a custom one.
+    /// The version and schema, if this is a custom resource.
     #[must_use]
     pub fn custom(&self) -> Option<Custom<'_>> {
         let (definition, place) = self.place()?;
@@ -134,7 +134,7 @@ impl Resource {
         })
     }
 
-    /// Whether its definition is being deleted.
+    /// Whether the resource's CustomResourceDefinition is being deleted.
     #[must_use]
     pub fn is_ending(&self) -> bool {
         self.definition()
@@ -158,7 +158,7 @@ impl Resource {
         }
     }
 
-    /// The version: `v1`.
+    /// The version, such as `v1`.
     #[must_use]
     pub fn version(&self) -> &str {
         if self.source == Source::Autoscalers {
@@ -168,7 +168,7 @@ impl Resource {
         defined.map_or(self.kind.info().version, |version| &version.name)
     }
 
-    /// `v1`, `apps/v1`: the text of `apiVersion:`.
+    /// The value of `apiVersion`, such as `v1` or `apps/v1`.
     #[must_use]
     pub fn api_version(&self) -> String {
         match self.group() {
@@ -177,7 +177,7 @@ impl Resource {
         }
     }
 
-    /// The `apiVersion` in which its objects are stored.
+    /// The `apiVersion` in which the resource's objects are stored.
     #[must_use]
     pub fn stored_api_version(&self) -> String {
         let mut versions = self.defined().into_iter().flat_map(|one| &one.versions);
@@ -196,13 +196,13 @@ impl Resource {
         })
     }
 
-    /// Whether it has this subresource.
+    /// Whether the resource has this subresource.
     #[must_use]
     pub fn has(&self, subresource: Subresource) -> bool {
         self.subresources().contains(&subresource)
     }
 
-    /// The group, version and kind of the bodies at the path of an object, or of one of its subresources.
+    /// The group, version and kind of request and response bodies for an object, or for its subresource `part`.
     #[must_use]
     pub fn body_kind(&self, part: Option<Subresource>) -> (&str, &str, &str) {
         match part {
@@ -226,7 +226,7 @@ impl Resource {
         }
     }
 
-    /// Where its objects have their replica counts.
+    /// The field paths that back the `scale` subresource.
     #[must_use]
     pub fn scale_paths(&self) -> ScalePaths {
         let own = self.defined_version();
@@ -238,14 +238,14 @@ impl Resource {
         })
     }
 
-    /// The name of one.
+    /// The singular name.
     #[must_use]
     pub fn singular(&self) -> &str {
         self.defined()
             .map_or(self.kind.info().singular, |one| &one.names.singular)
     }
 
-    /// The `kind` of its lists.
+    /// The `kind` of a list of this resource.
     #[must_use]
     pub fn list_kind(&self) -> String {
         match self.defined() {
@@ -254,7 +254,7 @@ impl Resource {
         }
     }
 
-    /// What `kubectl get` accepts besides.
+    /// Abbreviations that `kubectl get` accepts.
     #[must_use]
     pub fn short_names(&self) -> Vec<&str> {
         match self.defined() {
@@ -263,7 +263,7 @@ impl Resource {
         }
     }
 
-    /// Groups of kinds: `all`.
+    /// The categories that the resource belongs to, such as `all`.
     #[must_use]
     pub fn categories(&self) -> Vec<&str> {
         match self.defined() {
@@ -272,7 +272,7 @@ impl Resource {
         }
     }
 
-    /// What its objects are made of.
+    /// The schema of the resource's objects.
     #[must_use]
     pub fn schema(&self) -> Type<'_> {
         let schema = match self.source {
@@ -295,7 +295,7 @@ impl Resource {
             .chain(defined)
     }
 
-    /// The version in which writes to this one are admitted. Its fields have the names that are stored.
+    /// The version to which writes are converted before admission. It uses the stored field names.
     #[must_use]
     pub fn internal(&self) -> Self {
         match self.source {
@@ -304,7 +304,7 @@ impl Resource {
         }
     }
 
-    /// The stored name of a field that a selector names, as `involvedObject.name` for `regarding.name`.
+    /// Translates a field selector's path to the stored name: `regarding.name` becomes `involvedObject.name`.
     #[must_use]
     pub fn stored_path(&self, path: &str) -> String {
         let mut renamed = self.renamed().iter();
@@ -339,7 +339,7 @@ impl Resource {
         }
     }
 
-    /// An object's value in this version. A custom resource has the fields and defaults of today's schema.
+    /// Converts a stored object to this version. A custom resource is pruned and defaulted with the current schema.
     #[must_use]
     pub fn read(&self, object: &Object) -> Value {
         let mut value = object.to_value();
@@ -350,7 +350,7 @@ impl Resource {
         value
     }
 
-    /// Appends an object's JSON in this version.
+    /// Appends an object's JSON, converted to this version, to `out`.
     pub fn write(&self, object: &Object, out: &mut Vec<u8>) {
         let is_as_stored = match &self.source {
             Source::Table => true,

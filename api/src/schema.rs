@@ -1,5 +1,5 @@
-//! What objects of the API are made of, as data: one description for whatever looks at every field.
-//! Kubernetes' own types are constants, made of `schema.txt` by `build.rs`; others can be made at run time.
+//! The schema of API objects as data, shared by all code that traverses every field. Kubernetes' types are constants
+//! that `build.rs` generates from `schema.txt`; schemas of custom resources are built at run time.
 
 mod conform;
 mod defects;
@@ -17,124 +17,124 @@ pub use conform::WrongType;
 pub use defects::Defect;
 pub use openapi::of_openapi;
 
-/// A word of a schema.
+/// A string in a schema, either static or owned.
 pub type Name = Cow<'static, str>;
-/// Several things of a schema.
+/// A list in a schema, either static or owned.
 pub type List<T> = Cow<'static, [T]>;
 
-/// Types that are made of each other.
+/// A set of types that refer to each other by [`Id`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Schema {
     nodes: List<Node>,
 }
 
-/// The place of a node in its schema; behind [`OWN`] are Kubernetes' own types.
+/// The index of a node in its schema. Ids from [`OWN`] upward refer to the built-in Kubernetes schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Id(pub u16);
 
-/// Where the places of Kubernetes' own types begin in other schemas.
+/// The offset added to the id of a built-in Kubernetes type when another schema refers to it.
 const OWN: u16 = 1 << 15;
 
-/// What a value may be, in JSON.
+/// The type of a JSON value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Node {
-    /// A text.
+    /// A string.
     Text,
-    /// Bytes, as a text in base64.
+    /// Bytes, as a base64 string.
     Bytes,
     /// `true` or `false`.
     Boolean,
-    /// A whole number of 32 bits.
+    /// A 32-bit integer.
     Int32,
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Int64,
-    /// A number.
+    /// A floating-point number.
     Double,
-    /// An amount as `100m`, as a text or a number.
+    /// A resource quantity such as `100m`, as a string or a number.
     Quantity,
-    /// A whole number, or a text such as `25%`.
+    /// An integer, or a string such as `25%`.
     IntOrString,
-    /// A time as `2026-11-23T01:46:02Z`.
+    /// A timestamp such as `2026-11-23T01:46:02Z`.
     Time,
-    /// The same with six digits behind the seconds.
+    /// A timestamp with microsecond precision.
     MicroTime,
-    /// Anything.
+    /// Any JSON value.
     Any,
-    /// A list of such items.
+    /// A list, with the type of its items.
     List(Id, ListKind),
-    /// A map from keys that are the user's own.
+    /// A map with arbitrary keys.
     Map {
-        /// What the keys lead to.
+        /// The type of the values.
         value: Id,
-        /// Whether it changes as a whole.
+        /// Whether the map is owned and replaced as a whole.
         is_atomic: bool,
     },
-    /// An object of known fields.
+    /// An object with a fixed set of fields.
     Object(Object),
 }
 
-/// Who may own a part of a list (`x-kubernetes-list-type`).
+/// How server-side apply merges a list and tracks its ownership (`x-kubernetes-list-type`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListKind {
-    /// It changes as a whole.
+    /// The list is owned and replaced as a whole.
     Atomic,
-    /// Each item is there once, and owned by itself.
+    /// Items are unique, and each is owned separately.
     Set,
-    /// Its items are told apart by these fields.
+    /// Items are identified by these key fields.
     Map(List<Name>),
 }
 
-/// A type with fields.
+/// An object type with named fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Object {
-    /// `core.v1.PodSpec`.
+    /// The qualified type name, such as `core.v1.PodSpec`.
     pub name: Name,
-    /// The fields, by name.
+    /// The fields, sorted by name.
     pub fields: List<Field>,
-    /// Whether it changes as a whole.
+    /// Whether the object is owned and replaced as a whole.
     pub is_atomic: bool,
 }
 
 /// A field of an object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
-    /// Its name in JSON.
+    /// The field's JSON name.
     pub name: Name,
-    /// Its type.
+    /// The field's type.
     pub node: Id,
-    /// Its number in protobuf.
+    /// The field's protobuf number.
     pub number: Number,
-    /// What a strategic merge patch does with a list here.
+    /// The field's merge strategy in a strategic merge patch.
     pub merge: Merge,
-    /// The text that the field has if none is given.
+    /// The field's default value, if it is a string.
     pub default: Option<Name>,
-    /// Whether an object without it is wrong.
+    /// Whether the field is required.
     pub is_required: bool,
-    /// Whether zero, `false` or an empty text means something else than no value.
+    /// Whether the field is a pointer in Go, so that zero, `false` or `""` differs from an absent value.
     pub is_pointer: bool,
-    /// Whether a strategic merge patch may name the keys that stay.
+    /// Whether a strategic merge patch may use `$retainKeys` on this field.
     pub retains_keys: bool,
 }
 
 /// A field's number in protobuf.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Number {
-    /// The field of a message that JSON does not have, in which the field is; 0 if it is in none.
+    /// If the field is in a nested message that JSON inlines, the field number of that message; otherwise 0.
     pub outer: u8,
-    /// The field itself; 0 if protobuf does not have it.
+    /// The field's own number; 0 if the field does not exist in protobuf.
     pub own: u16,
 }
 
 /// What a strategic merge patch does with a list or a map (`x-kubernetes-patch-strategy`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Merge {
-    /// It takes the place of the old one.
+    /// The patch replaces the list.
     Replace,
-    /// Its items are added to the old ones.
+    /// The patch's items are added to the list.
     Items,
-    /// Its items change those with the same value in this field.
+    /// Items are matched by this key field and merged.
     ByKey(Name),
-    /// A map that takes the place of the old one. Other maps are merged.
+    /// The patch replaces the map. By default, maps are merged.
     Whole,
 }
 
@@ -144,7 +144,7 @@ static KUBERNETES: Schema = Schema {
     nodes: List::Borrowed(NODES),
 };
 
-/// A node, and where those are that it is made of.
+/// A schema node together with its schema, which resolves the ids that the node refers to.
 #[derive(Clone, Copy, Debug)]
 pub struct Type<'s> {
     schema: &'s Schema,
@@ -152,7 +152,7 @@ pub struct Type<'s> {
 }
 
 impl Schema {
-    /// A schema of one's own. An [`Id`] is the place of a node in this list.
+    /// Creates a schema at run time. An [`Id`] is an index into `nodes`.
     #[must_use]
     pub const fn new(nodes: Vec<Node>) -> Self {
         Self {
@@ -160,7 +160,7 @@ impl Schema {
         }
     }
 
-    /// The type at a place of this schema; [`Node::Any`] if there is none.
+    /// The type with this id; [`Node::Any`] if the id is out of range.
     #[must_use]
     pub fn at(&self, id: Id) -> Type<'_> {
         if let Some(own) = id.0.checked_sub(OWN) {
@@ -172,7 +172,7 @@ impl Schema {
 }
 
 impl<'s> Type<'s> {
-    /// The type of values of which nothing is known.
+    /// The type that accepts any value.
     #[must_use]
     pub fn any() -> Self {
         Self {
@@ -181,19 +181,19 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// What a value may be.
+    /// The node that describes this type.
     #[must_use]
     pub const fn node(self) -> &'s Node {
         self.node
     }
 
-    /// The type that a node of the same schema names.
+    /// Resolves an id in the schema that this type belongs to.
     #[must_use]
     pub fn at(self, id: Id) -> Self {
         self.schema.at(id)
     }
 
-    /// The fields, if this is an object; none otherwise.
+    /// The fields of an object type; empty for other types.
     #[must_use]
     pub fn fields(self) -> &'s [Field] {
         let Node::Object(object) = self.node else {
@@ -202,7 +202,7 @@ impl<'s> Type<'s> {
         &object.fields
     }
 
-    /// A field and its type.
+    /// Looks up a field and its type by name.
     #[must_use]
     pub fn field(self, name: &str) -> Option<(&'s Field, Self)> {
         let fields = self.fields();
@@ -211,7 +211,8 @@ impl<'s> Type<'s> {
         Some((field, self.at(field.node)))
     }
 
-    /// The type of what is under a key, and the field if the key is one and not the user's own.
+    /// The type of the value under `key`, with its [`Field`] if this is an object type that declares it. Unknown keys
+    /// have the type [`Node::Any`].
     #[must_use]
     pub fn below(self, key: &str) -> (Option<&'s Field>, Self) {
         match (self.field(key), self.node) {
@@ -232,7 +233,7 @@ impl<'s> Type<'s> {
     }
 }
 
-/// A type of Kubernetes by its name, as `core.v1.PodSpec`.
+/// Looks up a built-in Kubernetes type by name, such as `core.v1.PodSpec`.
 #[must_use]
 pub fn kubernetes(name: &str) -> Option<Type<'static>> {
     let place = TYPES.binary_search_by(|(other, _)| (*other).cmp(name));
@@ -240,20 +241,20 @@ pub fn kubernetes(name: &str) -> Option<Type<'static>> {
     Some(KUBERNETES.at(*id))
 }
 
-/// The type of objects that name this `apiVersion` and `kind`, as `networking.k8s.io/v1` and `Ingress`.
+/// Looks up a built-in type by `apiVersion` and `kind`, such as `networking.k8s.io/v1` and `Ingress`.
 #[must_use]
 pub fn of(api_version: &str, kind: &str) -> Option<Type<'static>> {
     let (group, version) = api_version.split_once('/').unwrap_or(("core", api_version));
     let group = group.split('.').next().unwrap_or(group);
     match kind {
-        // Every group has these options, and they are the same everywhere.
+        // DeleteOptions is the same type in every API group.
         "DeleteOptions" => kubernetes("meta.v1.DeleteOptions"),
         _ => kubernetes(&format!("{group}.{version}.{kind}")),
     }
 }
 
 impl Kind {
-    /// What objects of this kind are made of.
+    /// The schema of this kind's objects.
     #[must_use]
     pub fn schema(self) -> Type<'static> {
         static TYPES: LazyLock<HashMap<Kind, Type<'static>>> = LazyLock::new(|| {

@@ -1,4 +1,4 @@
-//! Label and field selectors: parsing of query parameters and of `LabelSelector` objects, matching.
+//! Label and field selectors: parsing from query parameters and `LabelSelector` objects, and matching.
 
 use std::fmt;
 
@@ -6,12 +6,12 @@ use serde_json::Value;
 
 use crate::labels::Labels;
 
-/// Why a selector cannot be read.
+/// A selector cannot be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unable to parse requirement: {0}")]
 pub struct SelectorError(pub String);
 
-/// A conjunction of requirements on labels; the empty one matches everything.
+/// A list of label requirements that must all hold. An empty selector matches everything.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelSelector(Vec<Requirement>);
 
@@ -30,10 +30,10 @@ enum Operator {
 }
 
 impl LabelSelector {
-    /// Reads the query form: `app=web,tier!=db,env in (a,b),!legacy,track`.
+    /// Parses the query syntax: `app=web,tier!=db,env in (a,b),!legacy,track`.
     ///
     /// # Errors
-    /// [`SelectorError`] naming the part that cannot be read.
+    /// [`SelectorError`] naming the invalid requirement.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         split_outside_parentheses(text)
             .into_iter()
@@ -44,16 +44,16 @@ impl LabelSelector {
             .map(Self)
     }
 
-    /// Reads a `metav1.LabelSelector`: `matchLabels` and `matchExpressions`.
+    /// Parses a `metav1.LabelSelector`: `matchLabels` and `matchExpressions`.
     ///
     /// # Errors
-    /// [`SelectorError`] for an unknown operator or a value that is not text.
+    /// [`SelectorError`] for an unknown operator or a label value that is not a string.
     pub fn from_json(selector: &Value) -> Result<Self, SelectorError> {
         let labels = selector["matchLabels"].as_object().into_iter().flatten();
         let equals = labels.map(|(key, value)| {
             let value = value
                 .as_str()
-                .ok_or_else(|| SelectorError(format!("{key}: not text")))?;
+                .ok_or_else(|| SelectorError(format!("{key}: value is not a string")))?;
             Ok(Requirement {
                 key: key.clone(),
                 operator: Operator::In(vec![value.to_owned()]),
@@ -69,13 +69,13 @@ impl LabelSelector {
             .map(Self)
     }
 
-    /// Whether it selects these labels.
+    /// Whether `labels` satisfy all requirements.
     #[must_use]
     pub fn matches(&self, labels: &Labels) -> bool {
         self.0.iter().all(|requirement| requirement.matches(labels))
     }
 
-    /// Whether it has no requirement and so matches everything.
+    /// Whether the selector has no requirements and so matches everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -153,7 +153,7 @@ impl Requirement {
     }
 }
 
-/// The query form that [`LabelSelector::parse`] reads.
+/// Formats the selector in the query syntax that [`LabelSelector::parse`] accepts.
 impl fmt::Display for LabelSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, Requirement { key, operator }) in self.0.iter().enumerate() {
@@ -196,7 +196,7 @@ fn split_outside_parentheses(text: &str) -> Vec<&str> {
     .collect()
 }
 
-/// A conjunction of `path=value` and `path!=value` on the fields of an object.
+/// A list of `path=value` and `path!=value` requirements on an object's fields that must all hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FieldSelector(Vec<FieldRequirement>);
 
@@ -208,10 +208,10 @@ struct FieldRequirement {
 }
 
 impl FieldSelector {
-    /// Reads the query form; `\,`, `\=` and `\\` stand for themselves.
+    /// Parses the query syntax, in which `\,`, `\=` and `\\` are escapes.
     ///
     /// # Errors
-    /// [`SelectorError`] naming the part that cannot be read.
+    /// [`SelectorError`] naming the invalid requirement.
     pub fn parse(text: &str) -> Result<Self, SelectorError> {
         split_unescaped(text)
             .into_iter()
@@ -237,7 +237,7 @@ impl FieldSelector {
             .map(Self)
     }
 
-    /// The value that a path must equal, if the selector says so.
+    /// The value that the selector requires `path` to equal, if any.
     #[must_use]
     pub fn exact(&self, path: &str) -> Option<&str> {
         self.0
@@ -246,26 +246,26 @@ impl FieldSelector {
             .map(|r| r.value.as_str())
     }
 
-    /// The same selector with other names for its paths.
+    /// Returns the selector with each path mapped through `name`.
     #[must_use]
     pub fn renamed(mut self, name: impl Fn(&str) -> String) -> Self {
         self.0.iter_mut().for_each(|one| one.path = name(&one.path));
         self
     }
 
-    /// The paths that it asks for.
+    /// The field paths that the selector uses.
     pub fn paths(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|requirement| requirement.path.as_str())
     }
 
-    /// Whether it matches, given how to look up a path; an absent field is the empty text.
+    /// Whether all requirements hold. `field` looks up the value of a path, and returns `""` for a missing field.
     pub fn matches(&self, mut field: impl FnMut(&str) -> String) -> bool {
         self.0
             .iter()
             .all(|r| (field(&r.path) == r.value) == r.equal)
     }
 
-    /// Whether it matches everything.
+    /// Whether the selector has no requirements and so matches everything.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

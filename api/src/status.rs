@@ -1,4 +1,4 @@
-//! `metav1.Status`: the one body of every error that the API sends or reads.
+//! `metav1.Status`: the response body of every API error.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::kind::Kind;
 
-/// Why a request failed, as clients act on it, with the HTTP code that belongs to it.
+/// The machine-readable reason for a failed request. Each reason has a fixed HTTP status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(
     missing_docs,
@@ -31,7 +31,7 @@ pub enum Reason {
     NotImplemented,
     ServiceUnavailable,
     Timeout,
-    /// Not Kubernetes' own: the server's disk is full, writes are refused, reads go on.
+    /// Specific to Skiff: the server's disk is full, so writes are rejected while reads still work.
     InsufficientStorage,
 }
 
@@ -58,7 +58,7 @@ const REASONS: [(Reason, &str, u16); 19] = [
 ];
 
 impl Reason {
-    /// The word on the wire.
+    /// The wire representation.
     #[must_use]
     pub fn word(self) -> &'static str {
         REASONS
@@ -91,13 +91,13 @@ pub struct Status {
     /// `Success` or `Failure`.
     #[serde(default)]
     pub status: String,
-    /// For people.
+    /// A human-readable description.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
-    /// For programs; see [`Reason::word`].
+    /// The machine-readable reason; see [`Reason::word`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// What it was about.
+    /// The object concerned, and further details.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub details: Option<Details>,
     /// The HTTP status code.
@@ -105,7 +105,7 @@ pub struct Status {
     pub code: u16,
 }
 
-/// What a [`Status`] is about.
+/// Details about the object that a [`Status`] refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Details {
@@ -121,31 +121,31 @@ pub struct Details {
     /// The object's uid.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// One for each wrong field.
+    /// One entry for each invalid field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<Cause>,
-    /// When trying again makes sense.
+    /// How many seconds the client should wait before retrying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_seconds: Option<u32>,
 }
 
-/// One wrong field.
+/// One invalid field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cause {
     /// `FieldValueInvalid`, `FieldValueRequired`, …
     #[serde(default)]
     pub reason: String,
-    /// For people, without the field's path.
+    /// A human-readable description, without the field's path.
     #[serde(default)]
     pub message: String,
-    /// The field's path, `spec.containers[0].name`.
+    /// The field's path, such as `spec.containers[0].name`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub field: String,
 }
 
 impl Status {
-    /// A failure that is about no object in particular. It has empty details: kubectl and others read them
-    /// without looking whether they are there.
+    /// A failure that concerns no particular object. `details` is empty but present, because kubectl and other clients
+    /// read it without a nil check.
     #[must_use]
     pub fn failure(reason: Reason, message: impl Into<String>) -> Self {
         Self {
@@ -160,7 +160,7 @@ impl Status {
         }
     }
 
-    /// A success, as `DELETE` returns it for an object that is gone.
+    /// The success status that `DELETE` returns once the object is removed.
     #[must_use]
     pub fn success(kind: Kind, name: &str, uid: &str) -> Self {
         let mut details = Details::of(kind, name);
@@ -196,7 +196,7 @@ impl Status {
         Self::about(Reason::Conflict, kind, name, message)
     }
 
-    /// A conflict because the object is no longer at the revision that the request names.
+    /// A conflict because the object has changed since the revision given in the request.
     #[must_use]
     pub fn stale(kind: Kind, name: &str) -> Self {
         let why = "the object has been modified; \
@@ -211,7 +211,7 @@ impl Status {
         Self::about(Reason::Forbidden, kind, name, message)
     }
 
-    /// `Pod "front" is invalid: …`, with every wrong field as a cause.
+    /// `Pod "front" is invalid: …`, with one cause for each invalid field.
     #[must_use]
     pub fn invalid(kind: Kind, name: &str, causes: Vec<Cause>) -> Self {
         let fields: Vec<String> = causes
@@ -240,7 +240,7 @@ impl Status {
         status
     }
 
-    /// A failure about one object.
+    /// A failure that concerns one object.
     #[must_use]
     pub fn about(reason: Reason, kind: Kind, name: &str, message: String) -> Self {
         let mut status = Self::failure(reason, message);

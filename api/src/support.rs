@@ -1,5 +1,5 @@
-//! What Skiff does with each field of a pod's spec: one table for the server's warnings, for what
-//! agents refuse, and for `docs/pods.md`.
+//! Skiff's level of support for each field of a pod spec. One table drives the server's warnings, the agent's
+//! rejections and `docs/pods.md`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,21 +7,21 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-/// The table; its own head explains its form.
+/// The support table. Its header describes the format.
 const TABLE: &str = include_str!("support/pod.txt");
 
-/// Something in a pod's spec that the pod does not get.
+/// A field that is set in a pod spec but that Skiff does not support.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unmet {
-    /// The field: `spec.containers[0].stdinOnce`.
+    /// The field path, such as `spec.containers[0].stdinOnce`.
     pub path: String,
     /// What Skiff does instead.
     pub says: &'static str,
-    /// Whether nodes refuse the pod for it; otherwise it runs without.
+    /// Whether nodes refuse to run the pod because of this field. If false, the field is ignored.
     pub is_refused: bool,
 }
 
-/// As a warning says it.
+/// Formats the field as a warning.
 impl fmt::Display for Unmet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { path, says, .. } = self;
@@ -34,10 +34,10 @@ impl fmt::Display for Unmet {
     }
 }
 
-/// Everything that a pod's spec asks for in vain. `place` is the path of the spec in its object.
+/// The unsupported fields that are set in a pod spec. `place` is the path of the spec within its object.
 #[must_use]
 pub fn unmet(spec: &Value, place: &str) -> Vec<Unmet> {
-    /// The rows that somebody has to hear of.
+    /// Only the rows for ignored or refused fields, which need a warning.
     static ROWS: LazyLock<Rows> = LazyLock::new(|| {
         let mut rows = rows();
         rows.retain(|_, row| matches!(row.verdict, Verdict::Ignored(_) | Verdict::Refused(_)));
@@ -62,35 +62,35 @@ pub fn unmet(spec: &Value, place: &str) -> Vec<Unmet> {
     found
 }
 
-/// What Skiff does with a field.
+/// The level of support for a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Verdict {
     Honoured,
     Limited,
-    /// No effect; the values that are as good as none.
+    /// The field has no effect. Holds the values that are equivalent to leaving it unset.
     Ignored(Vec<&'static str>),
-    /// The pod does not start; the values that are as good as none.
+    /// The pod does not start. Holds the values that are equivalent to leaving the field unset.
     Refused(Vec<&'static str>),
-    /// All fields below are treated as those below that path.
+    /// The subfields have the same support as the subfields of this other path.
     As(&'static str),
 }
 
-/// What the table says of a field.
+/// The table's entry for one field.
 #[derive(Clone, Debug)]
 struct Row {
     verdict: Verdict,
     says: &'static str,
 }
 
-/// A line of the table: a row for one field, or for some that belong together.
+/// A line of the table, which covers one field or several sibling fields.
 struct Line {
-    /// The field, or the one above the `fields`.
+    /// The path of the field, or of the parent if `fields` is not empty.
     path: &'static str,
     fields: Vec<&'static str>,
     row: Row,
 }
 
-/// The rows by the names of the fields on the way. A key of a map is in brackets.
+/// The rows, keyed by path segments. A map key is written in brackets.
 type Rows = BTreeMap<Vec<&'static str>, Row>;
 
 fn line(text: &'static str) -> Option<Line> {
@@ -113,8 +113,7 @@ fn line(text: &'static str) -> Option<Line> {
     Some(Line { path, fields, row })
 }
 
-/// One row for each field, those included that are treated as others. A test makes sure that every
-/// line can be read.
+/// Expands the table to one row per field, resolving `as` references. A test checks that every line parses.
 fn rows() -> Rows {
     let mut rows = Rows::new();
     let steps = |path: &'static str| path.split('.').collect::<Vec<_>>();
@@ -127,7 +126,7 @@ fn rows() -> Rows {
             rows.insert([steps(path), steps(field)].concat(), row.clone());
         }
     }
-    // In the order of the table: what is copied may have been copied itself.
+    // Resolve references in table order, because a reference may point to rows that an earlier one added.
     for Line { path, row, .. } in TABLE.lines().filter_map(line) {
         let Verdict::As(model) = row.verdict else {
             continue;
@@ -144,7 +143,7 @@ fn rows() -> Rows {
     rows
 }
 
-/// A place in an object, which becomes text only where something is to be said of it.
+/// A field path, kept as a linked list so that it is formatted only when a warning is needed.
 enum Place<'a> {
     Root(&'a str),
     Field(&'a Place<'a>, &'a str),
@@ -162,7 +161,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// Calls `note` for every value that the steps lead to, through each item of the lists on the way.
+/// Calls `note` for every value at the path `steps`, descending into each item of any list on the way.
 fn visit(at: &Place<'_>, value: &Value, steps: &[&str], note: &mut dyn FnMut(&Place<'_>, &Value)) {
     match (steps, value) {
         ([], _) => note(at, value),
@@ -180,7 +179,7 @@ fn visit(at: &Place<'_>, value: &Value, steps: &[&str], note: &mut dyn FnMut(&Pl
     }
 }
 
-/// Whether a value asks for anything, if these words ask for nothing.
+/// Whether a value is set to something other than an empty or `harmless` value.
 fn asks(value: &Value, harmless: &[&str]) -> bool {
     match value {
         Value::Null => false,

@@ -1,4 +1,4 @@
-//! Taints of nodes and the tolerations of pods: which pods a node keeps off, or drives away.
+//! Node taints and pod tolerations, which decide the pods that a node rejects or evicts.
 
 use std::time::Duration;
 
@@ -6,31 +6,31 @@ use serde_json::Value;
 
 use crate::time::Millis;
 
-/// The key of the taint of a node whose agent says that it is not ready.
+/// The taint key for a node whose agent reports that it is not ready.
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
-/// The key of the taint of a node of which nothing is heard.
+/// The taint key for a node whose agent has stopped sending heartbeats.
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 
-/// The key of the taint of a node whose disk is too full.
+/// The taint key for a node whose disk is nearly full.
 pub const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
 
-/// For how long a pod stays on a node that is not ready or not heard of, if its spec does not say.
-/// Kubernetes' default.
+/// How long a pod stays on a not-ready or unreachable node if it has no toleration for that. The same default as in
+/// Kubernetes.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 
-/// What a taint does to the pods that do not tolerate it.
+/// The effect of a taint on pods that do not tolerate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
-    /// No new pod is placed on the node.
+    /// No new pods are scheduled on the node.
     NoSchedule,
-    /// New pods are placed elsewhere if they can be.
+    /// New pods are scheduled on other nodes if possible.
     PreferNoSchedule,
-    /// Pods on the node are evicted, and no new one is placed.
+    /// Running pods are evicted, and no new pods are scheduled.
     NoExecute,
 }
 
 impl Effect {
-    /// The word on the wire.
+    /// The wire representation.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -52,16 +52,16 @@ impl Effect {
 pub struct Taint {
     /// The taint's key.
     pub key: Box<str>,
-    /// Its value, often empty.
+    /// The taint's value, often empty.
     pub value: Box<str>,
-    /// What it does.
+    /// The taint's effect.
     pub effect: Effect,
-    /// Since when, if that was noted.
+    /// `timeAdded`, if set.
     pub added: Option<Millis>,
 }
 
 impl Taint {
-    /// Reads an entry of `spec.taints`; `None` if its effect is none that is known.
+    /// Parses an entry of `spec.taints`; `None` if its effect is unknown.
     #[must_use]
     pub fn read(taint: &Value) -> Option<Self> {
         Some(Self {
@@ -77,16 +77,16 @@ impl Taint {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Toleration {
     key: Box<str>,
-    /// The value wanted; `None` for the operator `Exists`.
+    /// The taint value to match; `None` for the operator `Exists`.
     value: Option<Box<str>>,
-    /// The effect tolerated; `None` for all.
+    /// The taint effect to match; `None` matches all effects.
     effect: Option<Effect>,
-    /// For how long a `NoExecute` taint is tolerated, in seconds; `None` for ever.
+    /// How long a `NoExecute` taint is tolerated, in seconds; `None` means forever.
     pub seconds: Option<i64>,
 }
 
 impl Toleration {
-    /// Reads an entry of `spec.tolerations`.
+    /// Parses an entry of `spec.tolerations`.
     #[must_use]
     pub fn read(toleration: &Value) -> Self {
         let exists = toleration["operator"].as_str() == Some("Exists");
@@ -98,14 +98,14 @@ impl Toleration {
         }
     }
 
-    /// Whether a pod that has it says something of its own about `NoExecute` taints of this key.
+    /// Whether this toleration applies to `NoExecute` taints with this key, and so overrides the default toleration.
     #[must_use]
     pub fn is_about(&self, key: &str) -> bool {
         (self.key.is_empty() || *self.key == *key)
             && matches!(self.effect, None | Some(Effect::NoExecute))
     }
 
-    /// Whether it covers a taint.
+    /// Whether this toleration matches `taint`.
     #[must_use]
     pub fn tolerates(&self, taint: &Taint) -> bool {
         let key = self.key == taint.key || (self.key.is_empty() && self.value.is_none());
@@ -117,8 +117,7 @@ impl Toleration {
     }
 }
 
-/// For how long a pod with these tolerations stays on a node with this `NoExecute` taint; `None` for
-/// ever.
+/// How long a pod with these tolerations may stay on a node with this `NoExecute` taint; `None` means forever.
 #[must_use]
 pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> Option<Duration> {
     let mut matching = tolerations
@@ -132,8 +131,7 @@ pub fn tolerated(tolerations: &[Toleration], taint: &Taint) -> Option<Duration> 
     Some(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }
 
-/// The same for the taint of a node that is not ready or not heard of, which pods tolerate for
-/// [`PATIENCE`] if they say nothing about it.
+/// Like [`tolerated`], for the not-ready or unreachable taint `key`. Defaults to [`PATIENCE`] if no toleration applies.
 #[must_use]
 pub(crate) fn patience(tolerations: &[Toleration], key: &str) -> Option<Duration> {
     if !tolerations

@@ -1,20 +1,20 @@
-//! Points in time, in the two forms that Kubernetes writes.
+//! Timestamps, and their two Kubernetes wire formats.
 
 use std::fmt;
 use std::time::Duration;
 
-/// A point in time: milliseconds since the Unix epoch, of the clock of whoever stamped it.
+/// A wall-clock time in milliseconds since the Unix epoch, as read on the machine that recorded it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub i64);
 
 impl Millis {
-    /// The time that has passed since `earlier`; zero if that is later.
+    /// The time elapsed since `earlier`; zero if `earlier` is later than this time.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
-    /// This time, `duration` later.
+    /// This time plus `duration`.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(
@@ -23,7 +23,7 @@ impl Millis {
         )
     }
 
-    /// This time, `duration` earlier.
+    /// This time minus `duration`.
     #[must_use]
     pub fn before(self, duration: Duration) -> Self {
         Self(
@@ -32,7 +32,7 @@ impl Millis {
         )
     }
 
-    /// Whole seconds, `2026-11-23T01:46:49Z`: the form of `metav1.Time`.
+    /// Formats as `metav1.Time`, in whole seconds: `2026-11-23T01:46:49Z`.
     #[must_use]
     pub fn rfc3339(self) -> String {
         let seconds = self.0.div_euclid(1000);
@@ -41,14 +41,14 @@ impl Millis {
             .to_string()
     }
 
-    /// Microseconds, `2026-11-23T01:46:49.123000Z`: the form of `metav1.MicroTime`.
+    /// Formats as `metav1.MicroTime`, with microseconds: `2026-11-23T01:46:49.123000Z`.
     #[must_use]
     pub fn rfc3339_micro(self) -> String {
         let at = jiff::Timestamp::from_millisecond(self.0).unwrap_or(jiff::Timestamp::MIN);
         format!("{at:.6}")
     }
 
-    /// Reads either form, with any offset.
+    /// Parses an RFC 3339 timestamp in either precision, with any UTC offset.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         text.parse::<jiff::Timestamp>()

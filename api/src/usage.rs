@@ -1,80 +1,80 @@
-//! What agents measure of nodes and containers, and what gateways measure of Services.
+//! Metric types: the resource usage that agents measure, and the Service traffic that gateways measure.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The API group that serves the agents' figures.
+/// The API group that serves resource usage metrics.
 pub const GROUP: &str = "metrics.k8s.io";
-/// The version of that group.
+/// The served version of [`GROUP`].
 pub const VERSION: &str = "v1beta1";
 
-/// The autoscaler's metric for the requests that gateways get for a Service.
+/// The autoscaler metric for a Service's request rate at the gateways.
 pub const REQUESTS: &str = "requests-per-second";
-/// The autoscaler's metric for the mean time until a Service begins to answer.
+/// The autoscaler metric for a Service's mean time to the start of a response.
 pub const LATENCY: &str = "latency-seconds";
-/// The annotation of an autoscaler with the time without requests after which its target has no pods.
+/// The autoscaler annotation that sets how long its target may be idle before it is scaled to zero.
 pub const ZERO_AFTER: &str = "skiff.io/scale-to-zero-after";
 
-/// What a node or a container uses.
+/// The resource usage of a node or a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Usage {
-    /// The mean over the window, in billionths of a core.
+    /// Mean CPU usage over the sampling window, in billionths of a core.
     pub cpu_nanocores: u64,
-    /// All processor time since the start.
+    /// Cumulative CPU time since the start, in nanoseconds.
     pub cpu_total_nanos: u64,
-    /// The working set: memory without the file cache that the kernel drops first.
+    /// The working set: memory in use, excluding the inactive file cache.
     pub memory_bytes: u64,
 }
 
-/// An agent's answer to `GET /usage`.
+/// An agent's response to `GET /usage`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeUsage {
-    /// The time that the rates cover.
+    /// The length of the sampling window, in milliseconds.
     pub window_millis: u32,
-    /// The whole machine.
+    /// The usage of the whole machine.
     pub node: Option<Usage>,
-    /// The running containers, by their pod's uid and their name.
+    /// The usage of running containers, by pod uid and container name.
     pub pods: BTreeMap<String, BTreeMap<String, Usage>>,
 }
 
-/// What gateways do for the Service of an autoscaler.
+/// A task that gateways perform for an autoscaled Service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Duty {
-    /// They count its requests.
+    /// Count the Service's requests.
     Count,
-    /// They also hold its requests while no pod is ready.
+    /// Count the requests, and also hold them while no pod is ready.
     Hold,
 }
 
-/// The duties of gateways, by Service as `NAMESPACE/NAME`.
+/// The tasks of gateways, keyed by Service as `NAMESPACE/NAME`.
 pub type Duties = BTreeMap<String, Duty>;
 
-/// The recent requests for a Service. Rates are per thousand seconds, so that they are whole numbers.
+/// Recent traffic to a Service. Rates are per thousand seconds, so that they can be integers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Traffic {
-    /// The rate of requests.
+    /// The request rate.
     pub requests: u64,
-    /// The rate of answers.
+    /// The response rate.
     pub answers: u64,
-    /// The sum of the latencies of those answers.
+    /// The summed latency of the responses counted in `answers`, in microseconds.
     pub latency_micros: u64,
-    /// The time since a request was open. It is zero until the gateway has the duty to hold.
+    /// The time since a request was last in flight. Zero unless the gateway's task is [`Duty::Hold`].
     pub idle_millis: u64,
-    /// Whether a request waits for a pod.
+    /// Whether a request is being held until a pod is ready.
     pub is_held: bool,
 }
 
-/// Traffic by Service as `NAMESPACE/NAME`.
+/// Traffic, keyed by Service as `NAMESPACE/NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Traffics(pub BTreeMap<String, Traffic>);
 
 impl Traffics {
-    /// Adds the traffic of one more port or gateway.
+    /// Merges in the traffic of another port or gateway.
     pub fn add(&mut self, service: String, more: Traffic) {
         let add = |sum: &mut Traffic| {
             sum.requests = sum.requests.saturating_add(more.requests);

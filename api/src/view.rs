@@ -1,5 +1,5 @@
-//! The small parsed summary that is kept beside an object's bytes: what the loops ask all the time.
-//! Everything else is decoded from the bytes when it is needed.
+//! The parsed summary kept next to an object's bytes: the fields that controllers and the scheduler read most often.
+//! All other fields are decoded on demand.
 
 mod takes;
 
@@ -23,39 +23,39 @@ use crate::webhook::Webhook;
 
 pub use takes::{HostPort, Requests};
 
-/// The annotation of a Node whose agent ended in order: within what time it expects to be back, as
-/// `300s`. Its pods are not replaced before. The next agent removes it.
+/// The Node annotation set by an agent that stops cleanly: how soon it expects to be back, such as `300s`. The node's
+/// pods are not replaced during that time. The agent removes the annotation on its next start.
 pub const BACK_WITHIN: &str = "skiff.io/back-within";
 
-/// The word in a pod's `status.reason` for a pod that is replaced because nothing is heard of its
-/// node. Its agent removes it. Kubernetes' word.
+/// The `status.reason` of a pod that is being replaced because its node is unreachable, as in Kubernetes. The node's
+/// agent clears it on reconnecting.
 pub const NODE_LOST: &str = "NodeLost";
 
-/// The reason of `Ready=False` for a pod that has lost a container while its node's engine is away:
-/// nothing can restart it there.
+/// The `Ready=False` reason for a pod whose container exited while Docker is down on its node, so that it cannot be
+/// restarted there.
 pub const STRANDED: &str = "ContainerRuntimeDown";
 
-/// The part of `metadata` that the loops need.
+/// The `metadata` fields that controllers need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Meta {
-    /// The identity of this life of the object.
+    /// The object's unique id.
     pub uid: Uid,
-    /// Counts the changes of `spec`.
+    /// Increases with each change to `spec`.
     pub generation: i64,
-    /// When it was created.
+    /// The creation time.
     pub created: Millis,
-    /// Its labels.
+    /// The object's labels.
     pub labels: Labels,
-    /// The objects that it depends on.
+    /// The object's owner references.
     pub owners: Vec<Owner>,
-    /// Who must agree before it may go.
+    /// The finalizers that must be cleared before the object is removed.
     pub finalizers: Vec<Box<str>>,
-    /// Set once somebody asked for its deletion.
+    /// Set once deletion has been requested.
     pub deletion: Option<Deletion>,
 }
 
 impl Meta {
-    /// The owner that controls this object, if one does.
+    /// The controlling owner, if there is one.
     #[must_use]
     pub fn controller(&self) -> Option<&Owner> {
         self.owners.iter().find(|owner| owner.controller)
@@ -67,48 +67,48 @@ impl Meta {
 pub struct Owner {
     /// The API group of the owner's kind; empty for the core group.
     pub group: Box<str>,
-    /// The owner's kind, as written: it may be one that is not served here, also if another group has
-    /// one of the same name.
+    /// The owner's kind, as written. Skiff may not serve it, even if it serves a kind of the same name in another
+    /// group.
     pub kind: Box<str>,
-    /// Its name.
+    /// The owner's name.
     pub name: Box<str>,
-    /// Its uid.
+    /// The owner's uid.
     pub uid: Uid,
-    /// Whether it manages this object.
+    /// Whether the owner is this object's controller.
     pub controller: bool,
     /// Whether foreground deletion of the owner waits for this object.
     pub blocks: bool,
 }
 
-/// A deletion under way.
+/// A pending deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deletion {
-    /// `deletionTimestamp`: when it is due, which is the request's time plus the grace.
+    /// `deletionTimestamp`: the time of the delete request plus the grace period.
     pub due: Millis,
     /// `deletionGracePeriodSeconds`.
     pub grace: Duration,
 }
 
-/// What else is remembered, by kind.
+/// The kind-specific part of an object's summary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum View {
-    /// Of a pod.
+    /// The summary of a Pod.
     Pod(PodView),
-    /// Of a node.
+    /// The summary of a Node.
     Node(NodeView),
-    /// Of a service.
+    /// The summary of a Service.
     Service(ServiceView),
-    /// Of a CustomResourceDefinition.
+    /// A parsed CustomResourceDefinition.
     Definition(Arc<Definition>),
-    /// A configuration of admission webhooks.
+    /// The webhooks of a mutating or validating webhook configuration.
     Webhooks(Arc<[Webhook]>),
-    /// Nothing more.
+    /// The kind has no specific summary.
     Other,
 }
 
 /// `status.phase` of a pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(missing_docs, reason = "the variants are documented by Kubernetes")]
 pub enum Phase {
     #[default]
     Pending,
@@ -119,13 +119,13 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// Whether the pod's containers have ended for good.
+    /// Whether the pod's containers have exited and will not be restarted.
     #[must_use]
     pub const fn is_terminal(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
     }
 
-    /// The word on the wire.
+    /// The wire representation.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -155,68 +155,68 @@ pub struct PodView {
     pub node: Option<Arc<str>>,
     /// `status.phase`.
     pub phase: Phase,
-    /// The `Ready` condition.
+    /// Whether the `Ready` condition is True.
     pub ready: bool,
-    /// Since when the `Ready` condition has its value.
+    /// When the `Ready` condition last changed.
     pub ready_since: Option<Millis>,
-    /// `status.reason` is [`NODE_LOST`].
+    /// Whether `status.reason` is [`NODE_LOST`].
     pub lost: bool,
-    /// The reason of the `Ready` condition is [`STRANDED`].
+    /// Whether the reason of the `Ready` condition is [`STRANDED`].
     pub stranded: bool,
-    /// The annotation [`FENCED`] is true.
+    /// Whether the annotation [`FENCED`] is `"true"`.
     pub fenced: bool,
-    /// For how long it stays on a node whose agent says that it is not ready; `None` for ever.
+    /// How long the pod tolerates a not-ready node; `None` means forever.
     pub stays_unready: Option<Duration>,
-    /// For how long it stays on a node of which nothing is heard; `None` for ever.
+    /// How long the pod tolerates an unreachable node; `None` means forever.
     pub stays_unheard: Option<Duration>,
-    /// What it asks of its node.
+    /// The pod's resource requests.
     pub requests: Requests,
-    /// `spec.hostNetwork`: its address is its node's.
+    /// `spec.hostNetwork`: the pod uses its node's address.
     pub host_network: bool,
     /// `status.podIP`.
     pub ip: Option<IpAddr>,
-    /// Ports that have a name: name, number and protocol.
+    /// The named container ports: name, number and protocol.
     pub named_ports: Vec<(Box<str>, u16, Box<str>)>,
-    /// `spec.hostname` and `spec.subdomain`, if it has both: its own name below a service's.
+    /// `spec.hostname` and `spec.subdomain`, if both are set. They give the pod a DNS name under a Service.
     pub own_name: Option<(Box<str>, Box<str>)>,
-    /// Ports taken on the node.
+    /// The host ports that the pod reserves on its node.
     pub host_ports: Vec<HostPort>,
     /// `status.nominatedNodeName`.
     pub nominated: Option<Arc<str>>,
-    /// A hash of all in `spec` that decides where it may run. It is never stored or sent.
+    /// A hash of the `spec` fields that affect scheduling. Never stored or sent.
     pub constraints: u64,
 }
 
 /// Summary of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// The `Ready` condition is True.
+    /// Whether the `Ready` condition is True.
     pub ready: bool,
-    /// The `DiskPressure` condition is True.
+    /// Whether the `DiskPressure` condition is True.
     pub disk_pressure: bool,
-    /// `spec.unschedulable`: cordoned.
+    /// `spec.unschedulable`: whether the node is cordoned.
     pub unschedulable: bool,
     /// `spec.taints`.
     pub taints: Vec<Taint>,
     /// `spec.podCIDR`.
     pub pod_cidr: Option<Box<str>>,
-    /// [`BACK_WITHIN`]: its agent was stopped and is expected back. Zero if its host is shutting down.
+    /// The value of [`BACK_WITHIN`], set while the agent is stopped and expected back. Zero if the host is shutting
+    /// down.
     pub back_within: Option<Duration>,
-    /// The first `InternalIP` of `status.addresses`: where others reach it.
+    /// The first `InternalIP` in `status.addresses`, at which other machines reach the node.
     pub address: Option<IpAddr>,
-    /// The hashes of the keys that its name belongs to, the newest first; see [`PUBLIC_KEY`].
+    /// The hashes of the keys to which the node's name is bound, newest first; see [`PUBLIC_KEY`].
     pub public_keys: Vec<Box<str>>,
 }
 
-/// Summary of a service: what is taken by it, and which pods are behind it.
+/// Summary of a Service: its allocated addresses and ports, and its pod selector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceView {
-    /// Its addresses inside the cluster; none for headless ones and other names.
+    /// The cluster IPs; empty for headless and ExternalName Services.
     pub cluster_ips: Vec<IpAddr>,
-    /// Its ports at every node's addresses.
+    /// The allocated node ports.
     pub node_ports: Vec<u16>,
-    /// `spec.selector`: the labels of the pods behind it. Without any, its endpoints are somebody
-    /// else's business.
+    /// `spec.selector`. If it is empty, Skiff does not derive the Service's endpoints from pods.
     pub selector: Labels,
 }
 
@@ -244,7 +244,7 @@ impl Meta {
 }
 
 impl Owner {
-    /// The owner's kind, if it is one that is served.
+    /// The owner's kind, if it is a built-in kind.
     #[must_use]
     pub fn served_kind(&self) -> Option<Kind> {
         Kind::in_group(&self.group, &self.kind)
@@ -267,7 +267,7 @@ impl Owner {
 }
 
 impl View {
-    /// Whether objects of a kind have a summary.
+    /// Whether objects of `kind` have a kind-specific summary.
     pub(crate) const fn is_of(kind: Kind) -> bool {
         matches!(
             kind,
@@ -338,7 +338,7 @@ impl ServiceView {
         }
     }
 
-    /// Whether the pods behind it are found by their labels, and these are among them.
+    /// Whether the Service has a selector and it matches `labels`.
     #[must_use]
     pub fn selects(&self, labels: &Labels) -> bool {
         !self.selector.is_empty() && labels.contains(&self.selector)
@@ -383,7 +383,8 @@ impl PodView {
     }
 }
 
-/// Hashes what the scheduler reads of a pod's spec, so that it reads one pod for all of a template.
+/// Hashes the scheduling-related fields of a pod's spec, so that the scheduler parses them only once for all pods of a
+/// template.
 fn constraints(pod: &Value, requests: &Requests, ports: &[HostPort]) -> u64 {
     const FIELDS: [&str; 9] = [
         "affinity",
@@ -414,7 +415,7 @@ fn back_within(annotations: &Value) -> Option<Duration> {
     }
 }
 
-/// The containers that run all the time: init containers that go on running are among them.
+/// The long-running containers of a pod: its regular containers and its sidecar init containers.
 fn lasting(spec: &Value) -> impl Iterator<Item = &Value> {
     let sidecars = items(&spec["initContainers"])
         .filter(|container| text(&container["restartPolicy"]) == "Always");
@@ -456,13 +457,13 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or("")
 }
 
-/// A text that is there and not empty.
+/// The value as a string, if it is a non-empty string.
 fn some_text(value: &Value) -> Option<Box<str>> {
     let text = text(value);
     (!text.is_empty()).then(|| text.into())
 }
 
-/// A quantity may be written as a number.
+/// A quantity as a string. JSON may also give it as a number.
 fn amount(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),

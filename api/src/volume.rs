@@ -1,4 +1,4 @@
-//! Claims and persistent volumes as servers, agents and the command line read them.
+//! Constants and accessors for claims and persistent volumes, shared by servers, agents and the CLI.
 
 pub mod trailer;
 
@@ -10,57 +10,60 @@ use serde_json::Value;
 use crate::json::{self, at, items, text, texts};
 use crate::{Key, Kind, LabelSelector, Labels, quantity};
 
-/// The provisioner and CSI driver name that stands for Docker's volume drivers.
+/// The provisioner and CSI driver name that selects Docker's volume drivers.
 pub const DOCKER: &str = "docker.skiff.io";
-/// The folder of an agent's data directory that holds managed volumes.
+/// The subdirectory of an agent's data directory that holds managed volumes.
 pub const FOLDER: &str = "volumes";
-/// Annotation of a volume: the bytes that it takes. With it the directory is known to have existed.
+/// Volume annotation: the measured size in bytes. Its presence proves that the volume's directory once existed.
 pub const USED: &str = "skiff.io/used-bytes";
-/// Annotation of a volume that is a copy: `NAMESPACE/CLAIM`. The binder leaves copies alone.
+/// Volume annotation that marks a copy of a claim: `NAMESPACE/CLAIM`. The volume binder ignores copies.
 pub const COPY_OF: &str = "skiff.io/copy-of";
-/// Annotation of a complete copy: the time of its content.
+/// Annotation of a complete copy: when its data was copied.
 pub const TAKEN: &str = "skiff.io/taken";
-/// Annotation of a volume: where scheduled backups go, `node/NAME` or `s3://BUCKET/KEY`.
+/// Volume annotation: the destination of scheduled backups, `node/NAME` or `s3://BUCKET/KEY`.
 pub const BACKUP_TO: &str = "skiff.io/backup-to";
-/// Annotation of a volume: the time between scheduled backups.
+/// Volume annotation: the interval between scheduled backups.
 pub const BACKUP_EVERY: &str = "skiff.io/backup-every";
-/// Annotation of a volume: where its last backup is, `pv/NAME` or `s3://BUCKET/KEY`.
+/// Volume annotation: the location of the last backup, `pv/NAME` or `s3://BUCKET/KEY`.
 pub const LAST_BACKUP: &str = "skiff.io/last-backup";
-/// Annotation of a volume: when its last backup began.
+/// Volume annotation: when the last backup began.
 pub const LAST_BACKUP_AT: &str = "skiff.io/last-backup-at";
-/// Annotation of a copy: the warning of the archive that filled it, such as that a file shrank.
+/// Annotation of a copy: the warning from the source archive, such as that a file shrank while it was read.
 pub const BACKUP_WARNING: &str = "skiff.io/backup-warning";
-/// Annotation of an incomplete copy: when it was last known to be written. It expires a day later.
+/// Annotation of an incomplete copy: when its writer was last known to be active. The copy expires a day later.
 pub const COPYING_AT: &str = "skiff.io/copying-at";
 /// How often the writer of a copy renews [`COPYING_AT`].
 pub const RENEW_COPY_EVERY: Duration = Duration::from_secs(3600);
 
-/// A change of objects before or after a claim's data is copied.
+/// A change to API objects that precedes or follows copying a claim's data.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// Creates the object of a copy.
+    /// Creates the PersistentVolume for a copy.
     Reserve {
-        /// Where the copy is made; the server chooses if there is none.
+        /// The node that will hold the copy; if `None`, the server chooses one.
         node: Option<String>,
-        /// What the copy is for.
+        /// The operation that needs the copy.
         purpose: Purpose,
     },
     /// Records a complete backup.
     Record {
-        /// `pv/NAME` or `s3://BUCKET/KEY`.
+        /// The location of the backup: `pv/NAME` or `s3://BUCKET/KEY`.
         place: String,
         /// When the backup began.
         taken: String,
     },
-    /// Gives the claim the directory of this copy, and the copy the former directory of the claim.
+    /// Swaps the directories of the claim's volume and the named copy.
     Switch(String),
-    /// Deletes this copy after a move, unless a pod may have begun to use its directory.
+    /// Deletes the named copy after a move, unless a pod may have started to use its directory.
     Discard(String),
 }
 
-/// What a copy is made for.
+/// The operation for which a copy is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the verbs of `skiff volume`")]
+#[expect(
+    missing_docs,
+    reason = "the variants are the subcommands of `skiff volume`"
+)]
 pub enum Purpose {
     Backup,
     Restore,
@@ -89,33 +92,34 @@ pub fn claim_ref(volume: &Value) -> Option<Key> {
     ))
 }
 
-/// The volume that a claim names.
+/// The volume named in a claim's `spec.volumeName`.
 #[must_use]
 pub fn volume_ref(claim: &Value) -> Option<Key> {
     let name = text(claim, "/spec/volumeName");
     (!name.is_empty()).then(|| Key::cluster(Kind::PersistentVolume, name))
 }
 
-/// Whether a claim and a volume name each other. The claim's word alone proves nothing: its user writes it.
+/// Whether a claim and a volume refer to each other. The claim's reference alone is not trusted, because users can
+/// write it.
 #[must_use]
 pub fn are_bound(claim: &Value, volume: &Value) -> bool {
     text(claim, "/spec/volumeName") == json::name(volume)
         && at(volume, "/spec/claimRef/uid") == text(claim, "/metadata/uid")
 }
 
-/// The bytes that a claim asks for.
+/// The claim's storage request, in bytes.
 #[must_use]
 pub fn request(claim: &Value) -> i64 {
     quantity::units(text(claim, "/spec/resources/requests/storage")).unwrap_or(i64::MAX)
 }
 
-/// The bytes that a volume offers.
+/// The volume's capacity, in bytes.
 #[must_use]
 pub fn capacity(volume: &Value) -> i64 {
     quantity::units(text(volume, "/spec/capacity/storage")).unwrap_or(0)
 }
 
-/// The bytes that a volume took when it was last measured.
+/// The volume's last measured size, in bytes.
 #[must_use]
 pub fn used(volume: &Value) -> Option<i64> {
     json::annotation(volume, USED).parse().ok()
@@ -127,7 +131,7 @@ pub fn is_incomplete(volume: &Value) -> bool {
     !json::annotation(volume, COPY_OF).is_empty() && json::annotation(volume, TAKEN).is_empty()
 }
 
-/// The warning about a volume, if it is an incomplete copy of this claim that nobody has deleted.
+/// A warning if the volume is an incomplete copy of `claim` that is not being deleted.
 #[must_use]
 pub fn leftover_warning(volume: &Value, claim: &Key) -> Option<String> {
     let is_leftover = is_incomplete(volume)
@@ -142,7 +146,7 @@ pub fn leftover_warning(volume: &Value, claim: &Key) -> Option<String> {
     })
 }
 
-/// Whether a managed volume's directory may have this name.
+/// Whether `name` is valid for a managed volume's directory.
 #[must_use]
 pub fn is_directory_name(name: &str) -> bool {
     !name.is_empty()
@@ -151,7 +155,7 @@ pub fn is_directory_name(name: &str) -> bool {
             .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// The name of a managed volume's directory. Its `local.path` is relative to the agent's data directory.
+/// The name of a managed volume's directory, from its `local.path`, which is relative to the agent's data directory.
 #[must_use]
 pub fn directory(volume: &Value) -> Option<&str> {
     let name = text(volume, "/spec/local/path")
@@ -160,7 +164,7 @@ pub fn directory(volume: &Value) -> Option<&str> {
     is_directory_name(name).then_some(name)
 }
 
-/// The one node that a volume names, by its name or by its host name.
+/// The single node that the volume's node affinity selects, by node name or host name label.
 #[must_use]
 pub fn node(volume: &Value) -> Option<&str> {
     let [term] = items(volume, "/spec/nodeAffinity/required/nodeSelectorTerms") else {
@@ -181,7 +185,7 @@ pub fn node(volume: &Value) -> Option<&str> {
     })
 }
 
-/// Whether a node can reach a volume.
+/// Whether the volume's node affinity allows a node with this name and these labels.
 #[must_use]
 pub fn is_reachable(volume: &Value, node: &str, labels: &Labels) -> bool {
     let by_name = |rule: &Value| {

@@ -1,4 +1,4 @@
-//! Admission webhooks, as their configurations describe them (`admissionregistration.k8s.io/v1`).
+//! Parsed admission webhook configurations (`admissionregistration.k8s.io/v1`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,35 +13,35 @@ use crate::{Key, Kind, LabelSelector, Resource, Subresource};
 /// An item of a configuration's `webhooks`, with its defaults filled in.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Webhook {
-    /// Its name, for messages.
+    /// The webhook's name, used in messages.
     pub name: String,
-    /// Where it is called.
+    /// How to connect to the webhook.
     pub client: ClientConfig,
     /// The labels that an object's namespace must have.
     pub namespaces: LabelSelector,
     /// The labels that an object must have, before or after the change.
     pub objects: LabelSelector,
-    /// How long a call may take.
+    /// The timeout of a call.
     pub timeout: Duration,
-    /// `failurePolicy: Ignore`: a write goes on when the call fails.
+    /// `failurePolicy: Ignore`: the write proceeds if the call fails.
     pub fails_open: bool,
     /// `matchPolicy: Equivalent`: a rule for one version of a kind covers the others.
     pub matches_equivalent: bool,
-    /// `reinvocationPolicy: IfNeeded`: it is called again if another webhook changed the object after it.
+    /// `reinvocationPolicy: IfNeeded`: the webhook is called again if a later webhook changes the object.
     pub is_reinvoked: bool,
-    /// The version of `AdmissionReview` that it is sent.
+    /// The version of `AdmissionReview` to send.
     pub review_version: &'static str,
     rules: Vec<Value>,
 }
 
-/// How a webhook is reached.
+/// How to connect to a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientConfig {
     /// The URL; for a Service, `https://NAME.NAMESPACE.svc:PORT/PATH`.
     pub url: String,
-    /// The Service behind the URL's host.
+    /// The Service that the URL refers to, if any.
     pub service: Option<Key>,
-    /// The certificates to trust, in PEM; empty for those of the server's machine.
+    /// The CA certificates to trust, in PEM. If empty, the server's system trust store is used.
     pub ca_bundle: Arc<[u8]>,
 }
 
@@ -49,7 +49,7 @@ pub struct ClientConfig {
 pub const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 impl Webhook {
-    /// Reads the webhooks of a configuration that was admitted.
+    /// Parses the webhooks of a configuration that has passed admission.
     pub(crate) fn read_all(configuration: &Value) -> Arc<[Self]> {
         items(configuration, "/webhooks")
             .iter()
@@ -76,7 +76,7 @@ impl Webhook {
         }
     }
 
-    /// Whether one of its rules names an operation (`CREATE`) on a resource or subresource.
+    /// Whether one of the webhook's rules matches an operation, such as `CREATE`, on a resource or subresource.
     #[must_use]
     pub fn covers(&self, operation: &str, of: &Resource, part: Option<Subresource>) -> bool {
         let (info, part) = (of.kind().info(), part.map_or("", Subresource::path));

@@ -1,16 +1,16 @@
-//! Lengths of time as kubectl prints them: `45s`, `3m12s`, `5h`, `12d`.
+//! Formats durations like kubectl: `45s`, `3m12s`, `5h`, `12d`.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 use skiff_api::Millis;
 
-/// Now, by this machine's clock.
+/// The current time on this machine's clock.
 pub(crate) fn now() -> Millis {
     Millis::from(Timestamp::now())
 }
 
-/// The time since a timestamp of the API, or `<unknown>`.
+/// Formats the time elapsed since an API timestamp; `<unknown>` if it cannot be parsed.
 pub(crate) fn since(timestamp: &str, now: Millis) -> String {
     match Millis::parse(timestamp) {
         Some(then) => human(now.since(then)),
@@ -18,7 +18,7 @@ pub(crate) fn since(timestamp: &str, now: Millis) -> String {
     }
 }
 
-/// A length of time with two or three digits that matter.
+/// Formats a duration with two or three significant digits.
 pub(crate) fn human(length: Duration) -> String {
     let seconds = length.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);

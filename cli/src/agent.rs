@@ -1,4 +1,4 @@
-//! `skiff agent`: this machine as a node, until it is stopped. Its containers go on without it.
+//! `skiff agent`: runs this machine as a node. Containers keep running when the agent stops.
 
 mod data_dir;
 
@@ -16,10 +16,10 @@ use crate::args::AgentArgs;
 use crate::error::CliError;
 use crate::process;
 
-/// Between two looks for an Engine that is not there yet.
+/// Interval between checks for a Docker socket that does not exist yet.
 const ENGINE_RETRY: Duration = Duration::from_secs(1);
 
-/// Runs until it is stopped.
+/// Runs the agent until it fails or receives a stop signal.
 pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
     process::start_log(&args.log, "info");
     let name = args.name.unwrap_or_else(AgentConfig::default_name);
@@ -47,20 +47,20 @@ pub(crate) async fn run(args: AgentArgs) -> Result<(), CliError> {
         stopped = process::until_stopped() => stopped?,
     }
     stop.cancel();
-    // Requests that the gateway has taken in come to their end.
+    // Wait for the gateway to finish its in-flight requests.
     node.await
 }
 
-/// What becomes of containers, rules and routes when an agent ends.
+/// What happens to containers, nftables rules and routes when the agent exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Traces {
-    /// They stay, for the agent's next start.
+    /// They are kept for the agent's next start.
     Stay,
-    /// Whoever runs the agent removes them.
+    /// The caller (`skiff dev`) removes them when the process exits.
     EndWithProcess,
 }
 
-/// Runs a node on a Docker Engine until `stop`.
+/// Runs a node on the Docker daemon at `docker_host` until `stop` is cancelled.
 pub(crate) async fn run_node(
     mut config: AgentConfig,
     docker_host: &str,
@@ -90,13 +90,15 @@ pub(crate) async fn run_node(
         data_dir: Some(note.data_dir.clone()),
         ..DockerConfig::new(config.name.clone())
     };
-    // Before anything is made: whoever removes what is left must see that somebody uses it.
+    // Write the state file before creating anything, so that `skiff node clean` sees that the resources are in use.
     match note.write() {
         Ok(()) => config.note = Some(note),
-        Err(error) => tracing::info!(%error, "cannot note in {} who runs here", note::FOLDER),
+        Err(error) => {
+            tracing::info!(%error, "cannot write the agent's state file in {}", note::FOLDER)
+        }
     }
     let found = match traces {
-        // Somebody who tries things out is told at once; a machine that has just been started waits.
+        // `skiff dev` fails at once without Docker. `skiff agent` waits, because Docker may still be starting at boot.
         Traces::EndWithProcess => DockerRuntime::connect(engine),
         Traces::Stay => tokio::select! {
             found = wait_for_engine(engine) => found,
@@ -105,7 +107,7 @@ pub(crate) async fn run_node(
     };
     let runtime = found.map_err(|source| {
         process::process(
-            format!("cannot find the Docker Engine at {docker_host}; is it installed and started?"),
+            format!("cannot find Docker at {docker_host}; is it installed and running?"),
             source,
         )
     })?;
@@ -113,7 +115,7 @@ pub(crate) async fn run_node(
     Box::pin(running).await.map_err(failed)
 }
 
-/// Why an agent has ended, told from one that the cluster does not take.
+/// Converts an agent error. A rejection by the cluster becomes [`CliError::Refused`].
 fn ended(doing: &str, source: AgentError) -> CliError {
     if !source.is_refusal() {
         return process::process(doing, source);
@@ -124,7 +126,7 @@ fn ended(doing: &str, source: AgentError) -> CliError {
     }
 }
 
-/// Waits until the Engine has a socket. Whether it answers there, the agent itself finds out.
+/// Waits until the Docker socket exists. The agent checks later whether Docker responds.
 async fn wait_for_engine(config: DockerConfig) -> Result<DockerRuntime, RuntimeError> {
     let mut told = false;
     loop {
@@ -134,7 +136,7 @@ async fn wait_for_engine(config: DockerConfig) -> Result<DockerRuntime, RuntimeE
         }
         if !std::mem::replace(&mut told, true) {
             let host = &config.host;
-            tracing::warn!("there is no Docker Engine at {host} yet; waiting until it is started");
+            tracing::warn!("Docker is not running at {host}; waiting for it to start");
         }
         tokio::time::sleep(ENGINE_RETRY).await;
     }

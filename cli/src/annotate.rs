@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::resource::{self, Filter};
 use crate::{json, print};
 
-/// What is changed.
+/// The metadata field to change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Field {
     /// `metadata.labels`.
@@ -35,10 +35,10 @@ impl Field {
     }
 }
 
-/// A key, and its new value or that it goes.
+/// A key and its new value; `None` removes the key.
 type Change<'a> = (&'a str, Option<&'a str>);
 
-/// Runs the verb.
+/// Runs `skiff label` or `skiff annotate`, depending on `field`.
 pub(crate) async fn run(
     cluster: &Cluster,
     args: &ChangeArgs,
@@ -49,7 +49,7 @@ pub(crate) async fn run(
     let whole = targets.iter().any(|target| target.names.is_empty());
     if whole && args.selector.is_none() && !args.all {
         return Err(CliError::Usage(
-            "name the objects, or use --selector or --all".into(),
+            "specify object names, --selector or --all".into(),
         ));
     }
     let filter = Filter {
@@ -70,7 +70,7 @@ pub(crate) async fn run(
     Ok(())
 }
 
-/// Tells the changes from the objects: the first word that changes something ends the objects.
+/// Splits the arguments into objects and changes. The changes start at the first `KEY=VALUE` or `KEY-`.
 fn split(items: &[String], field: Field) -> Result<(Vec<String>, Vec<Change<'_>>), CliError> {
     let is_change = |item: &&String| item.contains('=') || item.ends_with('-');
     let at = items
@@ -93,7 +93,7 @@ fn split(items: &[String], field: Field) -> Result<(Vec<String>, Vec<Change<'_>>
     if resources.is_empty() || changes.is_empty() {
         let name = field.name();
         return Err(CliError::Usage(format!(
-            "name objects and {name}: TYPE/NAME KEY=VALUE, or KEY- to remove"
+            "specify objects and {name}: TYPE/NAME KEY=VALUE, or KEY- to remove a key"
         )));
     }
     Ok((resources.to_vec(), changes))
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn objects_and_changes_are_told_apart() {
-        let help = "name objects and labels: TYPE/NAME KEY=VALUE, or KEY- to remove";
+        let help = "specify objects and labels: TYPE/NAME KEY=VALUE, or KEY- to remove a key";
         let cases = [
             ("pod a x=y z-", r#"pod a | [("x", Some("y")), ("z", None)]"#),
             ("pod/a x=", r#"pod/a | [("x", Some(""))]"#),

@@ -1,4 +1,4 @@
-//! `skiff apply`: the three-way merge of each object, then perhaps waiting for the workloads.
+//! `skiff apply`: applies each object with a three-way merge and optionally waits for the workloads.
 
 mod wait;
 
@@ -14,13 +14,13 @@ use crate::error::CliError;
 use crate::input::{self, Manifest};
 use crate::{json, merge, print, resource};
 
-/// kubectl's name for itself in `managedFields`: both tools are one manager.
+/// The field manager name of `kubectl apply`. Skiff uses it too, so both tools own the same fields.
 const MANAGER: &str = "kubectl-client-side-apply";
 
-/// How often a change is computed anew because the object changed under it.
+/// Maximum number of attempts for an object that is being modified concurrently.
 const CONFLICTS_MAX: usize = 5;
 
-/// Runs the verb.
+/// Runs `skiff apply`.
 pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliError> {
     let manifests = input::read(cluster, &args.files.files).await?;
     manifests.iter().try_for_each(Manifest::named)?;
@@ -31,10 +31,10 @@ pub(crate) async fn run(cluster: &Cluster, args: &ApplyArgs) -> Result<(), CliEr
     Ok(())
 }
 
-/// Applies objects, and tells what becomes of each.
+/// Applies the manifests and prints the result for each.
 ///
 /// # Errors
-/// [`CliError::Reported`] if one cannot be applied; the others are all the same.
+/// [`CliError::Reported`] if an object cannot be applied; the other objects are still applied.
 pub(crate) async fn all(
     cluster: &Cluster,
     manifests: &[Manifest],
@@ -49,7 +49,7 @@ pub(crate) async fn all(
                 print::line(&format!("{name} {}{}", change.word(), dry_run.suffix()))?;
                 applied.push(manifest.key.clone());
             }
-            // As kubectl: one bad object does not keep the others back.
+            // Like kubectl, continue with the other objects after an invalid one.
             Err(error @ (CliError::At { .. } | CliError::Document { .. })) => {
                 print::error(&error);
                 outcome = Err(CliError::Reported);
@@ -60,7 +60,7 @@ pub(crate) async fn all(
     outcome.map(|()| applied)
 }
 
-/// What happened to an object.
+/// The result of applying one object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
     Created,
@@ -100,7 +100,7 @@ async fn apply(
     Ok(Change::Unchanged)
 }
 
-/// Whether the object changed, came or went between our look and our write.
+/// Whether the object was modified or created between our read and our write.
 fn is_race(error: &ClientError) -> bool {
     use skiff_api::Reason::{AlreadyExists, Conflict};
     error.is(Conflict) || error.is(AlreadyExists)
@@ -126,7 +126,7 @@ async fn attempt_apply(
     let last = json::annotation(&current, merge::LAST_APPLIED);
     if last.is_empty() {
         print::warning(&format!(
-            "resource {} is missing the {} annotation which apply needs; apply sets it",
+            "resource {} is missing the {} annotation that apply requires; it will be added",
             resource::display(key.kind, &key.name),
             merge::LAST_APPLIED,
         ));
@@ -140,12 +140,12 @@ async fn attempt_apply(
     if dry_run == DryRun::Client {
         return Ok(Change::Configured);
     }
-    // The patch was computed for this revision: some lists in it are whole.
+    // The patch replaces some lists entirely, so it is valid only for the revision that it was computed from.
     let revision = json::text(&current, "/metadata/resourceVersion");
     if let Some(meta) = json::map_at(&mut patch, "metadata") {
         meta.insert("resourceVersion".into(), revision.into());
     }
-    // Only the kinds of the table have lists that a patch changes item by item.
+    // Only built-in kinds support strategic merge patches.
     let patch = if key.kind.is_custom() {
         Patch::Merge(patch)
     } else {

@@ -1,5 +1,5 @@
-//! What the command line says: one struct per verb, nothing decided yet.
-//! Every flag of the long-running commands and of the connection is also a `SKIFF_*` variable.
+//! Command-line definitions: one struct per command, parsing only. Every connection flag and every flag of a
+//! long-running command can also be set with a `SKIFF_*` environment variable.
 
 mod access;
 mod backup;
@@ -62,25 +62,25 @@ pub(crate) use write::{
     disable_help_subcommand = true
 )]
 pub(crate) struct Cli {
-    /// How to reach the cluster.
+    /// Flags for connecting to the cluster.
     #[command(flatten)]
     pub connection: Connection,
-    /// What to do.
+    /// The command to run.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// How to reach the cluster.
+/// Flags for connecting to the cluster.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Connection {
-    /// The kubeconfig file; else $KUBECONFIG, ~/.kube/config, or that of a running `skiff dev`
+    /// Path to the kubeconfig [default: $KUBECONFIG, ~/.kube/config, or that of a running `skiff dev`]
     #[arg(long, global = true, value_name = "FILE", env = "SKIFF_KUBECONFIG")]
     pub kubeconfig: Option<PathBuf>,
-    /// The context of the kubeconfig, if not the current one
+    /// Kubeconfig context to use [default: the current context]
     #[arg(long, global = true, value_name = "NAME", env = "SKIFF_CONTEXT")]
     pub context: Option<String>,
-    /// The namespace, if not that of the context
+    /// Namespace to use [default: the context's namespace]
     #[arg(
         short,
         long,
@@ -89,7 +89,7 @@ pub(crate) struct Connection {
         env = "SKIFF_NAMESPACE"
     )]
     pub namespace: Option<String>,
-    /// The servers, https://HOST:PORT[,…], if not those of the kubeconfig
+    /// Server URLs, https://HOST:PORT[,…] [default: the servers in the kubeconfig]
     #[arg(
         short,
         long,
@@ -101,135 +101,136 @@ pub(crate) struct Connection {
     pub server: Vec<Server>,
 }
 
-/// The verbs.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a server and agents in one process, for trying and developing
+    /// Run a local cluster (server and agents) in one process, for development
     Dev(DevArgs),
-    /// Run a server of the control plane
+    /// Run a control plane server
     Server(ServerArgs),
-    /// Run the agent of a node
+    /// Run a node agent
     Agent(AgentArgs),
-    /// Answer the names of the cluster on a node; its agent starts this
+    /// Run a node's cluster DNS server (started by the agent)
     #[command(hide = true)]
     Dns(DnsArgs),
-    /// Kill fenced pods whose lease has ended; an agent starts this
+    /// Kill fenced pods whose lease has expired (started by the agent)
     #[command(hide = true)]
     Watchdog,
-    /// Run the services of a Compose file
+    /// Run or convert a Compose file
     #[command(subcommand)]
     Compose(ComposeCommand),
-    /// Look after the control plane: its servers, who leads
+    /// Manage the control plane: servers, leader, CA and backups
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Look at the gateways: where they run, what they serve
+    /// Show gateways and their routes
     #[command(subcommand)]
     Gateway(GatewayCommand),
-    /// Bring images to the nodes
+    /// Load images onto nodes
     #[command(subcommand)]
     Image(ImageCommand),
-    /// List, back up, restore and move the data of claims
+    /// List, back up, restore and move persistent volumes
     #[command(subcommand)]
     Volume(VolumeCommand),
-    /// Look after one machine: remove it from the cluster, or what agents have left on it
+    /// Remove a node, or clean up this machine
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Make, show and revoke the tokens with which machines join
+    /// Create, list and revoke join tokens
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Let people and programs in, show them, lock them out
+    /// Add, list and revoke users
     #[command(subcommand)]
     User(UserCommand),
     #[command(flatten)]
     Ask(Ask),
-    /// Show the versions of this program and of the server
+    /// Show the client and server versions
     Version(VersionArgs),
-    /// Simulate whole clusters in which things go wrong, and check that no promise is broken
+    /// Simulate clusters with injected faults and check their invariants
     Sim(SimArgs),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
 }
 
-/// The verbs that ask a server.
+/// The kubectl-style commands, all of which need a connection to a server.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Ask {
-    /// Bring objects to the state that manifests describe
+    /// Create or update objects from manifests
     Apply(ApplyArgs),
     /// Create objects from manifests
     Create(CreateArgs),
-    /// Replace objects by those in manifests
+    /// Replace objects from manifests
     Replace(CreateArgs),
-    /// Show objects
+    /// List or show objects
     Get(GetArgs),
-    /// Show all about objects, with their events
+    /// Show details and events of objects
     Describe(DescribeArgs),
-    /// Show the fields of a type
+    /// Show the fields of a resource type
     Explain(ExplainArgs),
-    /// Show what containers print
+    /// Print container logs
     Logs(LogsArgs),
     /// Run a command in a container
     Exec(ExecArgs),
-    /// Connect to the main process of a container
+    /// Attach to the main process of a container
     Attach(AttachArgs),
     /// Copy files to and from a container
     Cp(CopyArgs),
-    /// Reach ports of a pod through local ports
+    /// Forward local ports to a pod
     PortForward(ForwardArgs),
-    /// Start a container with tools in a pod, in a copy of it, or on a node (node/NAME)
+    /// Start a debug container in a pod, in a copy of a pod, or on a node (node/NAME)
     Debug(DebugArgs),
-    /// Set how many replicas a workload has
+    /// Set the replica count of a workload
     Scale(ScaleArgs),
-    /// Let the replicas of a workload follow its load
+    /// Scale a workload automatically based on its load
     Autoscale(AutoscaleArgs),
-    /// Show the CPU and memory that pods or nodes use
+    /// Show CPU and memory usage of pods or nodes
     Top(TopArgs),
-    /// Make a service in front of pods
+    /// Create a Service for a workload or pod
     Expose(ExposeArgs),
-    /// Change one thing of a workload
+    /// Update a specific field of a workload
     #[command(subcommand)]
     Set(SetCommand),
-    /// Watch and steer how a Deployment, a StatefulSet or a DaemonSet changes
+    /// Manage the rollout of a Deployment, StatefulSet or DaemonSet
     #[command(subcommand)]
     Rollout(Rollout),
     /// Delete objects
     Delete(DeleteArgs),
-    /// Put no more pods on a node
+    /// Mark a node as unschedulable
     Cordon(CordonArgs),
-    /// Put pods on a node again
+    /// Mark a node as schedulable
     Uncordon(CordonArgs),
-    /// Cordon a node and move its pods elsewhere
+    /// Cordon a node and evict its pods
     Drain(DrainArgs),
-    /// Show events, the oldest first
+    /// List events, oldest first
     Events(EventsArgs),
-    /// Show who has changed an object
+    /// Show who changed an object, from the audit log
     History(HistoryArgs),
-    /// Wait until objects are as you say
+    /// Wait until objects meet a condition
     Wait(WaitArgs),
     /// Set or remove labels
     Label(ChangeArgs),
     /// Set or remove annotations
     Annotate(ChangeArgs),
-    /// Change an object in your editor
+    /// Edit an object in your editor
     Edit(EditArgs),
-    /// Change objects by a patch
+    /// Update objects with a patch
     Patch(PatchArgs),
 }
 
-/// Which manifests.
+/// The `-f` flag, which selects manifests.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Files {
-    /// A file, a folder of *.yaml, *.yml and *.json, or - for standard input; may be repeated
+    /// Manifest file, directory of *.yaml, *.yml and *.json files, or - for standard input; may be repeated
     #[arg(short = 'f', long = "filename", value_name = "FILE", required = true)]
     pub files: Vec<PathBuf>,
 }
 
-/// A length of time: `30s`, `5m`, `1h30m`, or plain seconds; `0` is none, `-1` without end.
+/// Parses a duration: `30s`, `5m`, `1h30m`, or a number of seconds. A negative value means "no limit" and is
+/// represented as one week.
 pub(crate) fn parse_duration(text: &str) -> Result<std::time::Duration, String> {
     const FOREVER: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 3600);
-    let wrong = || format!("{text:?} is not a length of time; write 30s, 5m or 1h30m");
+    let wrong = || format!("{text:?} is not a duration; write 30s, 5m or 1h30m");
     if text.starts_with('-') {
         return Ok(FOREVER);
     }

@@ -1,4 +1,4 @@
-//! `skiff autoscale`: makes a HorizontalPodAutoscaler for a workload.
+//! `skiff autoscale`: creates a HorizontalPodAutoscaler for a workload.
 
 use serde_json::{Value, json};
 use skiff_api::autoscaler::utilization;
@@ -11,7 +11,7 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{print, resource};
 
-/// Runs the verb.
+/// Runs `skiff autoscale`.
 pub(crate) async fn run(cluster: &Cluster, args: &AutoscaleArgs) -> Result<(), CliError> {
     let target = resource::parse_slashed(&args.object.join("/"))?;
     let (info, workload) = (target.kind.info(), target.names.concat());

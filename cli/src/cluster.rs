@@ -1,4 +1,4 @@
-//! `skiff cluster`: looking after the control plane itself.
+//! `skiff cluster`: manages the control plane.
 
 mod add;
 mod backup;
@@ -15,7 +15,7 @@ use crate::args::{ClusterCommand, Connection};
 use crate::connect;
 use crate::error::CliError;
 
-/// Runs one of the verbs.
+/// Runs a `skiff cluster` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: ClusterCommand) -> Result<(), CliError> {
     let cluster = || connect::connect(connection);
     match verb {

@@ -1,12 +1,12 @@
-//! `skiff compose`: runs the services of a Compose file, or shows the manifests that would.
+//! `skiff compose`: runs the services of a Compose file, or prints the equivalent manifests.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `project` | the files, the name and the variables of a project |
-//! | `load`, `merge`, `variables` | several files → one value |
-//! | `item`, `remark` | reading values, so that nothing is dropped in silence |
-//! | `convert` | pure: the value → objects; `service`, `container`, `storage`, `content`, `ports` and `networks` are its parts |
-//! | `up`, `down` | applying the objects in order, and removing them |
+//! | `project` | finds a project's files, name and variables |
+//! | `load`, `merge`, `variables` | combine several files into one value |
+//! | `item`, `diagnostic` | read values and report every field that is not converted |
+//! | `convert` | pure conversion to objects, using `service`, `container`, `storage`, `content`, `ports` and `networks` |
+//! | `up`, `down` | apply the objects in dependency order, and delete them |
 
 mod build;
 mod container;
@@ -43,13 +43,13 @@ use crate::{connect, print};
 use convert::Conversion;
 use project::{Project, Purpose};
 
-/// The namespace of manifests that are made for none.
+/// The namespace that `convert` assumes without `--namespace`.
 const NAMESPACE: &str = "default";
 
-/// The file of a folder of manifests that holds what several services use. It is the first by name.
+/// Name of the output file for objects that several services share. It sorts first, so it is applied first.
 const SHARED: &str = "00-shared";
 
-/// The fields that people look for first, in their order.
+/// Fields that are printed first in the YAML output, in this order.
 const FIRST: [&str; 8] = [
     "apiVersion",
     "kind",
@@ -61,7 +61,7 @@ const FIRST: [&str; 8] = [
     "args",
 ];
 
-/// Runs the verb.
+/// Runs a `skiff compose` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: &ComposeCommand) -> Result<(), CliError> {
     match verb {
         ComposeCommand::Convert(args) => show(connection, args),
@@ -81,7 +81,7 @@ pub(crate) async fn run(connection: &Connection, verb: &ComposeCommand) -> Resul
     }
 }
 
-/// `skiff compose convert`.
+/// Runs `skiff compose convert`.
 fn show(connection: &Connection, args: &ConvertArgs) -> Result<(), CliError> {
     let conversion = Project::read(&args.target.project)?.convert(Purpose {
         namespace: connection.namespace.as_deref().unwrap_or(NAMESPACE),
@@ -110,7 +110,7 @@ fn unwritten(path: &Path, source: std::io::Error) -> CliError {
     }
 }
 
-/// The manifests by the names of their files: one for each service.
+/// The YAML text of each output file, with its name: the shared objects, then one file per service.
 fn files_of(conversion: &Conversion) -> Vec<(&str, String)> {
     let text = |objects: &[Value]| {
         let texts = objects

@@ -1,4 +1,4 @@
-//! Finding the cluster: flags, then $KUBECONFIG, then ~/.kube/config, then a running `skiff dev`.
+//! Finds the cluster to connect to. In order of priority: flags, $KUBECONFIG, ~/.kube/config, a running `skiff dev`.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -16,24 +16,24 @@ use crate::args::Connection;
 use crate::error::CliError;
 use crate::print;
 
-/// The cluster that a verb works on.
+/// The cluster and namespace that a command operates on.
 pub(crate) struct Cluster {
-    /// The client.
+    /// The API client.
     pub client: Client,
-    /// The namespace that is meant if none is named.
+    /// The default namespace.
     pub namespace: String,
-    /// Whether the namespace was named on the command line.
+    /// Whether the namespace was given with `--namespace`.
     pub namespace_named: bool,
 }
 
-/// The file in a data directory that `skiff dev` and `skiff server` write.
+/// Name of the admin kubeconfig that `skiff dev` and `skiff server` write to their data directory.
 const ADMIN: &str = "admin.kubeconfig";
 
-/// Where servers keep their state by all examples.
+/// The server data directory used throughout the documentation.
 const SERVER_DIR: &str = "/var/lib/skiff";
 
-/// A client for the cluster that the flags, or else the files, name. As with kubectl, the proxy variables apply
-/// unless the kubeconfig has a `proxy-url`.
+/// Creates a client from the flags and kubeconfig. As with kubectl, the proxy environment variables apply unless the
+/// kubeconfig has a `proxy-url`.
 pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
     let mut config = config(connection)?;
     let environment = Environment::read();
@@ -45,7 +45,7 @@ pub(crate) fn connect(connection: &Connection) -> Result<Cluster, CliError> {
     open(connection, config)
 }
 
-/// As [`connect`], without the proxy variables: for a server in this process.
+/// Like [`connect`], but ignores the proxy environment variables. Used for a server in this process.
 pub(crate) fn connect_locally(connection: &Connection) -> Result<Cluster, CliError> {
     open(connection, config(connection)?)
 }
@@ -64,12 +64,12 @@ fn open(connection: &Connection, mut config: ClientConfig) -> Result<Cluster, Cl
     })
 }
 
-/// What the flags, or else the files, say of the cluster.
+/// Builds the client config from the kubeconfig, overridden by the flags.
 pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> {
     let list = env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
     let files = match (&connection.kubeconfig, &list) {
         (Some(file), _) => vec![file.clone()],
-        // Never another file than these, even if none exists: it would be of another cluster.
+        // Never fall back to the default file, even if no listed file exists: it may point to another cluster.
         (None, Some(list)) => listed_files(list),
         (None, None) => default_file().into_iter().collect(),
     };
@@ -99,7 +99,7 @@ pub(crate) fn config(connection: &Connection) -> Result<ClientConfig, CliError> 
     Ok(config)
 }
 
-/// Shows what servers warn of, each warning once, as kubectl does.
+/// A handler that prints each distinct server warning once, as kubectl does.
 fn warnings_shown_once() -> OnWarning {
     let shown = Mutex::new(BTreeSet::new());
     OnWarning::new(move |text| {
@@ -110,7 +110,7 @@ fn warnings_shown_once() -> OnWarning {
     })
 }
 
-/// What to do without a kubeconfig; on a server's machine there is one to name.
+/// The error message when there is no kubeconfig. On a server's machine, it suggests that server's admin kubeconfig.
 fn unconfigured(server_dir: &Path) -> String {
     let admin = server_dir.join(ADMIN);
     let start = "no cluster is configured; ";
@@ -120,26 +120,25 @@ fn unconfigured(server_dir: &Path) -> String {
             admin.display()
         ),
         false => {
-            format!("{start}start one with `skiff dev`, or name a kubeconfig with --kubeconfig")
+            format!("{start}start one with `skiff dev`, or specify a kubeconfig with --kubeconfig")
         }
     }
 }
 
-/// What is wrong with a client certificate whose time is over. The server ends such a connection
-/// without a word that a client could show.
+/// A warning if the client certificate has expired. The server would only close the connection, without a useful error.
 fn expired(identity: &Identity) -> Option<String> {
     let until = validity(identity.chain().first()?).ok()?.until;
     (until < wall_clock()).then(|| {
         format!(
-            "the client certificate of this kubeconfig expired on {}; servers refuse it. Take a new \
-             {ADMIN} from a server's data directory",
+            "the client certificate of this kubeconfig expired on {} and will be rejected; copy a new \
+                 {ADMIN} from a server's data directory",
             until.rfc3339()
         )
     })
 }
 
-/// Puts the servers of the command line in place of the kubeconfig's; its proxy and the name that it expects in
-/// their certificates stay, as with kubectl.
+/// Replaces the kubeconfig's servers with those from `--server`. As with kubectl, its proxy and TLS server name still
+/// apply.
 fn name_servers(config: &mut ClientConfig, servers: &[Server]) {
     let expected = config.servers.first();
     let proxy = expected.and_then(Server::proxy).cloned();
@@ -149,8 +148,8 @@ fn name_servers(config: &mut ClientConfig, servers: &[Server]) {
     config.servers = named.map(|s| s.with_tls_name(name.clone())).collect();
 }
 
-/// The files of `$KUBECONFIG`, each once. As with kubectl, only those that do not exist are skipped: a pipe is read,
-/// and a directory or a file without permission is an error.
+/// The files in `$KUBECONFIG`, without duplicates. As with kubectl, only missing files are skipped: a pipe is read, and
+/// a directory or unreadable file is an error.
 fn listed_files(list: &OsStr) -> Vec<PathBuf> {
     let mut seen = BTreeSet::new();
     env::split_paths(list)
@@ -160,7 +159,7 @@ fn listed_files(list: &OsStr) -> Vec<PathBuf> {
 
 fn none_exists(list: &OsStr) -> String {
     format!(
-        "no file of KUBECONFIG exists: {}; correct the variable, or unset it to use ~/.kube/config",
+        "none of the files in KUBECONFIG exists: {}; correct the variable, or unset it to use ~/.kube/config",
         list.display()
     )
 }
@@ -170,15 +169,14 @@ fn names(files: &[PathBuf]) -> String {
     names.join(", ")
 }
 
-/// `~/.kube/config`, or else the kubeconfig of a `skiff dev`.
+/// `~/.kube/config` if it exists, otherwise the kubeconfig of `skiff dev`.
 fn default_file() -> Option<PathBuf> {
     let home = env::home_dir().map(|home| home.join(".kube").join("config"));
     let dev = data_dirs().into_iter().map(|dir| dir.join(ADMIN));
     home.into_iter().chain(dev).find(|path| path.exists())
 }
 
-/// Where `skiff dev` keeps its state: the folder that was named, else ./.skiff if it exists, else
-/// ~/.skiff.
+/// The data directory of `skiff dev`: `named` if given, otherwise ./.skiff if it exists, otherwise ~/.skiff.
 pub(crate) fn data_dir(named: Option<&Path>) -> PathBuf {
     let local = PathBuf::from(".skiff");
     match (named, env::home_dir()) {
@@ -188,7 +186,7 @@ pub(crate) fn data_dir(named: Option<&Path>) -> PathBuf {
     }
 }
 
-/// The folders where a running `skiff dev` may keep its state.
+/// The possible data directories of a running `skiff dev`.
 fn data_dirs() -> Vec<PathBuf> {
     let named = env::var_os("SKIFF_DATA_DIR")
         .filter(|dir| !dir.is_empty())
@@ -202,7 +200,7 @@ fn data_dirs() -> Vec<PathBuf> {
 }
 
 impl Cluster {
-    /// The namespaces that a list is about: one, or `None` for all.
+    /// The namespace to list, or `None` for all namespaces.
     pub(crate) fn scope(&self, all_namespaces: bool) -> Option<&str> {
         (!all_namespaces).then_some(self.namespace.as_str())
     }

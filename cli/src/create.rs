@@ -9,7 +9,7 @@ use crate::error::CliError;
 use crate::input::{self, Manifest};
 use crate::{print, resource};
 
-/// `skiff create`: objects that must not exist yet.
+/// Runs `skiff create`. The objects must not exist yet.
 pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
     let mut outcome = Ok(());
     for manifest in input::read(cluster, &args.files.files).await? {
@@ -19,7 +19,7 @@ pub(crate) async fn create(cluster: &Cluster, args: &CreateArgs) -> Result<(), C
     outcome
 }
 
-/// `skiff replace`: objects that must exist.
+/// Runs `skiff replace`. The objects must already exist.
 pub(crate) async fn replace(cluster: &Cluster, args: &CreateArgs) -> Result<(), CliError> {
     let manifests = input::read(cluster, &args.files.files).await?;
     manifests.iter().try_for_each(Manifest::named)?;
@@ -31,7 +31,7 @@ pub(crate) async fn replace(cluster: &Cluster, args: &CreateArgs) -> Result<(), 
     outcome
 }
 
-/// Prints what happened to one object; one that failed does not keep the others back.
+/// Prints the result for one object. A failure is recorded in `outcome`, so that the other objects are still processed.
 fn told(
     result: Result<String, CliError>,
     word: &str,
@@ -83,7 +83,7 @@ async fn replace_one(
 ) -> Result<String, CliError> {
     let key = &manifest.key;
     let client = &cluster.client;
-    // Without a revision in the manifest the server replaces whatever is there, as often as it takes.
+    // If the manifest has no resourceVersion, the server replaces the object unconditionally and retries on conflicts.
     let done: Result<Value, _> = if dry_run == DryRun::Client {
         client.get(key).await
     } else {

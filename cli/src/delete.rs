@@ -1,4 +1,4 @@
-//! `skiff delete`: by name, by manifest, by label or all; then waiting until they are gone.
+//! `skiff delete`: deletes objects selected by name, manifest, label or type, then waits until they are gone.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::error::CliError;
 use crate::resource::{self, Filter, Target};
 use crate::{input, json, print};
 
-/// How often a look is taken whether an object is gone.
+/// Interval between checks for whether an object is gone.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Runs the verb.
+/// Runs `skiff delete`.
 pub(crate) async fn run(cluster: &Cluster, args: &DeleteArgs) -> Result<(), CliError> {
     if args.force && args.grace_period.is_some_and(|seconds| seconds > 0) {
         return Err(CliError::Usage(
@@ -72,7 +72,7 @@ fn missing(args: &DeleteArgs, error: ClientError, outcome: &mut Result<(), CliEr
     }
 }
 
-/// The objects meant.
+/// The keys of the objects that the arguments select.
 async fn selected(cluster: &Cluster, args: &DeleteArgs) -> Result<Vec<Key>, CliError> {
     if !args.files.is_empty() {
         let manifests = input::read(cluster, &args.files).await?;
@@ -84,7 +84,7 @@ async fn selected(cluster: &Cluster, args: &DeleteArgs) -> Result<Vec<Key>, CliE
     for target in &targets {
         if !target.names.is_empty() {
             if args.selector.is_some() || args.all {
-                let message = "names do not go together with --selector or --all";
+                let message = "names cannot be combined with --selector or --all";
                 return Err(CliError::Usage(message.into()));
             }
             let key = |name: &String| Key::new(target.kind, &cluster.namespace, name);
@@ -93,8 +93,7 @@ async fn selected(cluster: &Cluster, args: &DeleteArgs) -> Result<Vec<Key>, CliE
         }
         if args.selector.is_none() && !args.all {
             return Err(CliError::Usage(
-                "resource(s) were provided, but no name was specified; name them, or use \
-                 --selector or --all"
+                "resource(s) were provided, but no name was specified; give names, or use --selector or --all"
                     .into(),
             ));
         }
@@ -127,7 +126,7 @@ async fn collection(
         .collect())
 }
 
-/// Deletes an object; returns the uid of the life that ends.
+/// Deletes an object and returns its UID.
 async fn delete(cluster: &Cluster, args: &DeleteArgs, key: &Key) -> Result<String, ClientError> {
     use crate::args::Cascade::{Background, Foreground, Orphan};
     if args.dry_run == DryRun::Client {
@@ -157,7 +156,7 @@ async fn delete(cluster: &Cluster, args: &DeleteArgs, key: &Key) -> Result<Strin
         .to_owned())
 }
 
-/// Waits until an object, or this life of it, is gone.
+/// Waits until an object is gone or has been replaced by one with a different UID.
 pub(crate) async fn until_gone(
     cluster: &Cluster,
     key: &Key,
@@ -175,7 +174,7 @@ pub(crate) async fn until_gone(
         if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             let name = resource::display(key.kind, &key.name);
             let message = format!(
-                "timed out waiting for {name} to be gone{}",
+                "timed out waiting for {name} to be deleted{}",
                 held_by(&object)
             );
             return Err(CliError::Timeout { message, code: 1 });
@@ -184,7 +183,7 @@ pub(crate) async fn until_gone(
     }
 }
 
-/// What keeps an object from going, if it says so.
+/// A message suffix that lists the finalizers blocking the deletion; empty if there are none.
 fn held_by(object: &Value) -> String {
     let finalizers: Vec<&str> = json::items(object, "/metadata/finalizers")
         .iter()
@@ -193,6 +192,9 @@ fn held_by(object: &Value) -> String {
     if finalizers.is_empty() {
         String::new()
     } else {
-        format!("; it is held by the finalizers {}", finalizers.join(", "))
+        format!(
+            "; it is blocked by the finalizers {}",
+            finalizers.join(", ")
+        )
     }
 }

@@ -1,4 +1,4 @@
-//! `skiff describe`: all about objects, for people.
+//! `skiff describe`: prints the details and events of objects in human-readable form.
 
 mod claim;
 mod ingress;
@@ -21,7 +21,7 @@ use crate::resource::{self, Filter};
 use crate::{age, events, json, print};
 use sheet::Sheet;
 
-/// Runs the verb.
+/// Runs `skiff describe`.
 pub(crate) async fn run(cluster: &Cluster, args: &DescribeArgs) -> Result<(), CliError> {
     let targets = resource::resolve(cluster, &args.selection.resources).await?;
     let labels = args.selection.selector.as_deref();

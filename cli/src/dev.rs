@@ -1,4 +1,4 @@
-//! `skiff dev`: a server and some nodes on this machine's Docker Engine, in one process.
+//! `skiff dev`: runs a server and one or more nodes in one process, on this machine's Docker daemon.
 
 mod leave;
 
@@ -19,14 +19,14 @@ use crate::args::{ApplyArgs, Connection, DevArgs, DryRun, Files};
 use crate::error::CliError;
 use crate::{agent, apply, connect, gateway, print, process, ranges};
 
-/// The log of the parts goes to people who look at pods, not at the parts.
+/// Default log level. It is quiet because users of `skiff dev` care about their pods, not Skiff's internals.
 const LOG: &str = "warn";
 
-/// Where the API is unless told otherwise, and how many ports after that are tried.
+/// Default API address. If its port is in use, up to `PORTS_MAX` following ports are tried.
 const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6443);
 const PORTS_MAX: u16 = 100;
 
-/// Runs until it is stopped. What it made on this machine goes with it, unless it is to be kept.
+/// Runs until a stop signal, then removes everything that it created on this machine, unless `--keep` is set.
 pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     process::start_log(&args.log, LOG);
     let data_dir = connect::data_dir(args.data_dir.as_deref());
@@ -39,7 +39,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
             Some(gateway::start(wanted, &server).await?)
         }
     };
-    // From here on there is something to remove at the end, whatever that is.
+    // The nodes create containers, so every later error must go through the cleanup below.
     let stop = CancellationToken::new();
     let mut nodes = start_nodes(&args, &data_dir, &server, &stop)?;
     let kubeconfig = server.kubeconfig.clone();
@@ -54,8 +54,8 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
         ended = broken(&mut nodes) => ended,
     };
     print::note(match args.keep {
-        true => "\nStopping; the containers go on.",
-        false => "\nStopping, and removing the containers and all else that was made here.",
+        true => "\nStopping; the containers keep running.",
+        false => "\nStopping, and removing the cluster's containers and network setup.",
     });
     let end = async {
         if let Some(gateway) = gateway {
@@ -72,7 +72,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     let removed = tokio::select! {
         removed = Box::pin(end) => removed,
         again = process::until_stopped() => again.and(Err(CliError::Failed(
-            "stopped before everything was removed; `skiff node clean` removes the rest".into(),
+            "interrupted during cleanup; run `skiff node clean` to remove the rest".into(),
         ))),
     };
     match (ended, removed) {
@@ -84,7 +84,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<(), CliError> {
     }
 }
 
-/// Starts the server: where it is told to, or else at the first free port from the usual one on.
+/// Starts the server on `--listen`, or else on the first free port starting at the default.
 async fn start_server(args: &DevArgs, data_dir: &Path) -> Result<Server, CliError> {
     let mut config = ServerConfig {
         pod_cidr: args.pod_cidr,
@@ -125,7 +125,7 @@ fn start_nodes(
         .parse()
         .map_err(|source| process::process("cannot use the server's address", source))?;
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-    // The Engine takes about two starts a processor at once, whoever asks.
+    // Docker handles about two concurrent starts per CPU in total, so split that among the nodes.
     let starts_max = (2 * processors / usize::from(args.nodes)).max(1);
     let traces = match args.keep {
         true => agent::Traces::Stay,
@@ -140,10 +140,10 @@ fn start_nodes(
         config.starts_max = Some(starts_max);
         config.network = args.network;
         config.labels.insert(MACHINE_LABEL.into(), "dev".into());
-        // The server ends with its nodes, and nobody replaces anything meanwhile.
+        // The server stops together with its nodes, so no restart grace is needed.
         config.restart_grace = Duration::ZERO;
         config.grants = args.grants.clone().into();
-        // The images of this machine are its owner's, and so is its disk.
+        // Never remove images or react to disk usage on a developer's machine.
         config.disk = Thresholds::OFF;
         let (host, stop) = (args.docker_host.clone(), stop.clone());
         nodes.spawn(async move { agent::run_node(config, &host, traces, stop).await });
@@ -151,13 +151,14 @@ fn start_nodes(
     Ok(nodes)
 }
 
-/// Waits for a node to break. One that was removed is gone, and the others go on.
+/// Waits for a node to fail. A node that was removed from the cluster only causes a warning, and the others keep
+/// running.
 async fn broken(nodes: &mut JoinSet<Result<(), CliError>>) -> Result<(), CliError> {
     while let Some(ended) = nodes.join_next().await {
         match ended.unwrap_or_else(|source| Err(process::process("a node's task failed", source))) {
             Err(refused @ CliError::Refused { .. }) => {
                 print::warning(&format!(
-                    "{}; the next start of `skiff dev` brings it back",
+                    "{}; restart `skiff dev` to add the node again",
                     refused.line()
                 ));
             }
@@ -175,12 +176,15 @@ fn greet(server: &Server, args: &DevArgs) -> Result<(), CliError> {
     };
     let moved = match args.listen {
         None if server.address.port() != LISTEN.port() => {
-            format!("Port {} is taken, so it is another one.\n", LISTEN.port())
+            format!(
+                "Port {} is in use, so the next free port was chosen.\n",
+                LISTEN.port()
+            )
         }
         None | Some(_) => String::new(),
     };
     let end = match args.keep {
-        true => "stops the server; the containers go on",
+        true => "stops the server; the containers keep running",
         false => "stops it and removes the containers",
     };
     print::text(&format!(

@@ -1,5 +1,5 @@
-//! Kinds that users have defined: what the server tells of them, and what definitions say that are applied
-//! together with their objects. Known for the rest of the process.
+//! Registers custom kinds, from API discovery and from CustomResourceDefinitions in the manifests being applied. They
+//! stay registered for the life of the process.
 
 use serde_json::Value;
 use skiff_api::definition::Definition;
@@ -9,20 +9,20 @@ use skiff_client::{ClientError, Request};
 
 use crate::connect::Cluster;
 
-/// All groups with their versions and kinds in one answer.
+/// `Accept` value for aggregated discovery: all groups, versions and kinds in one response.
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// Asks the server for its kinds; whether there are custom ones among them.
+/// Registers the server's custom kinds and returns whether there are any.
 ///
 /// # Errors
-/// If the server does not answer.
+/// If the discovery request fails.
 pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
     let request = Request::get("/apis").accept(AGGREGATED);
     let groups: Value = cluster.client.json(request).await?;
     let mut is_found = false;
     for group in items(&groups, "/items") {
         let name = text(group, "/metadata/name");
-        // The first version is the one to prefer.
+        // Versions are listed in order of preference.
         for version in items(group, "/versions") {
             for resource in items(version, "/resources") {
                 is_found |= learn(name, text(version, "/version"), resource);
@@ -32,7 +32,7 @@ pub(crate) async fn ask(cluster: &Cluster) -> Result<bool, ClientError> {
     Ok(is_found)
 }
 
-/// Whether a kind is a custom one, which is then known.
+/// Registers a discovered resource if it is a custom kind, and returns whether it is one.
 fn learn(group: &str, version: &str, resource: &Value) -> bool {
     let name = text(resource, "/responseKind/kind");
     let words = |pointer| -> Vec<&str> {
@@ -72,14 +72,14 @@ fn scope(word: &str) -> Scope {
     }
 }
 
-/// Learns the kind that a CustomResourceDefinition of a manifest defines.
+/// Registers the kind that a CustomResourceDefinition in a manifest defines.
 pub(crate) fn defined_by(definition: &Value) {
     let Some(defined) = Definition::read(definition) else {
         return;
     };
     let versions = items(definition, "/spec/versions").iter();
     for version in versions.filter(|version| flag(version, "/served")) {
-        // It is known from now on, or the server says what is wrong.
+        // Ignore a failure: the server reports an invalid definition when it is applied.
         let _known = Kind::custom(&CustomKind {
             version: text(version, "/name"),
             singular: &defined.names.kind.to_ascii_lowercase(),

@@ -1,4 +1,4 @@
-//! `skiff dns`: a node's resolver as a process of its own. Agents start it; people need not.
+//! `skiff dns`: runs a node's DNS server as a separate process. The agent starts it.
 
 use skiff_network::dns::process::{ProcessConfig, run as answer};
 
@@ -6,10 +6,10 @@ use crate::args::DnsArgs;
 use crate::error::CliError;
 use crate::process;
 
-/// What the process is called.
+/// The process name.
 const NAME: &str = "skiff-dns";
 
-/// Answers until there is nobody left to answer to, or until it is stopped.
+/// Serves DNS until no client is left or a stop signal arrives.
 pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
     process::detach(NAME);
     process::start_log(&args.log, "info");
@@ -20,7 +20,7 @@ pub(crate) async fn run(args: DnsArgs) -> Result<(), CliError> {
         ranges: args.range,
         resolv_conf: args.resolv_conf,
     };
-    let doing = format!("cannot answer names at {}", config.listen);
+    let doing = format!("cannot serve DNS at {}", config.listen);
     tokio::select! {
         ended = answer(config) => ended.map_err(|source| process::process(doing, source)),
         stopped = process::until_stopped() => stopped,

@@ -1,5 +1,5 @@
-//! `skiff cordon|uncordon|drain`: takes a node out of use and puts it back.
-//! Drain decides about all pods before it evicts the first one, and leaves none out in silence.
+//! `skiff cordon`, `uncordon` and `drain`. `drain` checks all pods before it evicts any, and reports every pod that it
+//! skips.
 
 use std::time::Duration;
 
@@ -13,19 +13,19 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{delete, json, print, volume};
 
-/// How long to wait before an eviction that a disruption budget refused is tried again.
+/// Delay before retrying an eviction that a disruption budget rejected.
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
 
-/// Whether new pods may come to a node.
+/// Whether to mark a node as unschedulable or schedulable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mark {
-    /// They may not.
+    /// Mark it unschedulable.
     Cordon,
-    /// They may.
+    /// Mark it schedulable.
     Uncordon,
 }
 
-/// `skiff cordon` and `skiff uncordon`.
+/// Runs `skiff cordon` or `skiff uncordon`.
 pub(crate) async fn cordon(
     cluster: &Cluster,
     args: &CordonArgs,
@@ -38,7 +38,7 @@ pub(crate) async fn cordon(
     Ok(())
 }
 
-/// `n1` as well as `node/n1`.
+/// The node names in `words`, which may be written as `n1` or `node/n1`.
 fn node_names(words: &[String]) -> impl Iterator<Item = &str> {
     words.iter().map(|word| match word.split_once('/') {
         Some((alias, name)) if Kind::by_alias(alias) == Some(Kind::Node) => name,
@@ -79,7 +79,7 @@ async fn set_mark(
     Ok(done)
 }
 
-/// `skiff drain`.
+/// Runs `skiff drain`.
 pub(crate) async fn drain(cluster: &Cluster, args: &DrainArgs) -> Result<(), CliError> {
     let deadline = (!args.timeout.is_zero()).then(|| Instant::now() + args.timeout);
     for name in node_names(&args.nodes) {
@@ -132,7 +132,7 @@ async fn drain_node(
     Ok(())
 }
 
-/// What is to be done with the pods of a node.
+/// The pods to evict from a node, the warnings to print, and the reasons that prevent the drain.
 #[derive(Debug, Default)]
 struct Plan<'a> {
     evict: Vec<&'a Value>,
@@ -152,29 +152,28 @@ fn plan<'a>(pods: &'a [Value], args: &DrainArgs) -> Plan<'a> {
             .any(|volume| volume.get("emptyDir").is_some());
         if mirror {
             plan.notes.push(format!(
-                "leaving the static pod {shown}; its node would restart it"
+                "skipping static pod {shown}; its node would restart it"
             ));
         } else if controller == Some("DaemonSet") && !over {
             if args.ignore_daemonsets {
-                plan.notes
-                    .push(format!("leaving pod {shown} of a DaemonSet"));
+                plan.notes.push(format!("skipping DaemonSet pod {shown}"));
             } else {
                 plan.refused.push(format!(
-                    "pod {shown} belongs to a DaemonSet (use --ignore-daemonsets to leave it)"
+                    "pod {shown} belongs to a DaemonSet (use --ignore-daemonsets to skip it)"
                 ));
             }
         } else if has_data && !over && !args.delete_emptydir_data {
             plan.refused.push(format!(
-                "pod {shown} has local data (use --delete-emptydir-data to lose it)"
+                "pod {shown} has local data (use --delete-emptydir-data to discard it)"
             ));
         } else if controller.is_none() && !over && !args.force {
             plan.refused.push(format!(
-                "pod {shown} has no controller (use --force to lose it)"
+                "pod {shown} has no controller (use --force to delete it anyway)"
             ));
         } else {
             if controller.is_none() && !over {
                 plan.notes.push(format!(
-                    "pod {shown} has no controller; nothing replaces it"
+                    "pod {shown} has no controller and will not be replaced"
                 ));
             }
             plan.evict.push(pod);
@@ -183,7 +182,7 @@ fn plan<'a>(pods: &'a [Value], args: &DrainArgs) -> Plan<'a> {
     plan
 }
 
-/// Evicts a pod; waits where a disruption budget asks for it.
+/// Evicts a pod, retrying while a disruption budget blocks the eviction.
 async fn evict(
     cluster: &Cluster,
     args: &DrainArgs,
@@ -211,7 +210,7 @@ async fn evict(
             .await;
         match sent {
             Ok(_) => return Ok(()),
-            // Gone, or another life of the same name that is not ours to end.
+            // The pod is gone, or a new pod has taken its name and must not be evicted.
             Err(error) if error.is_not_found() || error.is(Reason::Conflict) => return Ok(()),
             Err(error) if error.is(Reason::TooManyRequests) => {
                 if deadline.is_some_and(|deadline| Instant::now() >= deadline) {

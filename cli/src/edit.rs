@@ -1,4 +1,4 @@
-//! `skiff edit`: an object as YAML in the user's editor, and back as a patch.
+//! `skiff edit`: opens an object as YAML in the user's editor and sends the changes as a patch.
 
 use std::io::Write;
 use std::path::Path;
@@ -14,13 +14,13 @@ use crate::error::CliError;
 use crate::resource::{self, Filter};
 use crate::{json, merge, print};
 
-/// What stands above the object in the editor.
+/// The comment at the top of the file in the editor.
 const HEADER: &str = "\
 # Edit the object below. Lines that begin with '#' are ignored; an empty file ends the edit.
 # If it cannot be saved, this file is opened again with the reason.
 ";
 
-/// Runs the verb.
+/// Runs `skiff edit`.
 pub(crate) async fn run(cluster: &Cluster, args: &EditArgs) -> Result<(), CliError> {
     let targets = resource::parse_named(&args.selection.resources)?;
     for (kind, object) in resource::fetch(cluster, &targets, &Filter::default()).await? {
@@ -60,7 +60,7 @@ async fn edit(cluster: &Cluster, kind: Kind, mut object: Value) -> Result<(), Cl
             }
             Err(error) => error,
         };
-        // The same text twice: the user gives up, and keeps what was written.
+        // The user saved the rejected text unchanged, so stop reopening the editor.
         if edited == text {
             return Err(refused);
         }
@@ -68,7 +68,7 @@ async fn edit(cluster: &Cluster, kind: Kind, mut object: Value) -> Result<(), Cl
     }
 }
 
-/// The patch that the user's text asks for; `None` if it changes nothing or is empty.
+/// The merge patch from `object` to the edited text; `None` if the text is empty or unchanged.
 fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
     let mut documents = manifest::parse("edited", edited)?;
     let Some(document) = documents.pop() else {
@@ -76,7 +76,7 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
     };
     if !documents.is_empty() {
         return Err(CliError::Usage(
-            "one object was to be edited, and there are several".into(),
+            "the edited file must contain exactly one object".into(),
         ));
     }
     let same = |pointer: &str| document.value.pointer(pointer) == object.pointer(pointer);
@@ -96,7 +96,8 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
     let Some(mut patch) = merge::diff(object, &document.value) else {
         return Ok(None);
     };
-    // The user saw this revision: a change in between is a conflict, not overwritten.
+    // Send the resourceVersion that the user saw, so that a concurrent change causes a conflict instead of being
+    // overwritten.
     let revision = json::text(object, "/metadata/resourceVersion");
     if let Some(meta) = json::map_at(&mut patch, "metadata") {
         meta.insert("resourceVersion".into(), revision.into());
@@ -104,7 +105,7 @@ fn read(edited: &str, object: &Value) -> Result<Option<Value>, CliError> {
     Ok(Some(patch))
 }
 
-/// The user's text below the reason why it was not saved.
+/// The edited text, with the reason for its rejection added as a comment at the top.
 fn with_reason(edited: &str, reason: &str) -> String {
     let kept = edited.lines().skip_while(|line| line.starts_with('#'));
     let kept: Vec<&str> = kept.collect();
@@ -113,7 +114,7 @@ fn with_reason(edited: &str, reason: &str) -> String {
 
 fn in_editor(text: &str) -> Result<String, CliError> {
     let folder = tempfile::tempdir()
-        .map_err(|source| failed("make a folder in", Path::new("/tmp"), source))?;
+        .map_err(|source| failed("create a directory in", Path::new("/tmp"), source))?;
     let path = folder.path().join("object.yaml");
     let mut file = std::fs::File::create(&path).map_err(|source| failed("write", &path, source))?;
     file.write_all(text.as_bytes())
@@ -126,7 +127,7 @@ fn in_editor(text: &str) -> Result<String, CliError> {
         || "vi".to_owned(),
         |program| program.to_string_lossy().into_owned(),
     );
-    // An editor may come with arguments, `code --wait`: the shell takes them apart.
+    // Run the editor through the shell, because the variable may include arguments, as in `code --wait`.
     let status = std::process::Command::new("sh")
         .args(["-c", &format!("{program} \"$1\""), "sh"])
         .arg(&path)
@@ -137,7 +138,7 @@ fn in_editor(text: &str) -> Result<String, CliError> {
         })?;
     if !status.success() {
         return Err(CliError::Usage(format!(
-            "{program} ended with {status}; set $EDITOR"
+            "the editor {program} failed with {status}; set $EDITOR to use another"
         )));
     }
     std::fs::read_to_string(&path).map_err(|source| failed("read", &path, source))

@@ -1,4 +1,4 @@
-//! Why a verb failed: one line for people, one exit code for scripts.
+//! The CLI's error type. Each error has a one-line message and an exit code.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -8,113 +8,113 @@ use skiff_api::jsonpath::PathError;
 use skiff_api::manifest::{ManifestError, Place};
 use skiff_client::{ClientError, ConfigError};
 
-/// The exit code of `apply --wait` and `rollout status` when a workload has failed.
+/// Exit code of `apply --wait` and `rollout status` when a workload has failed.
 pub(crate) const EXIT_FAILED: u8 = 2;
 
-/// The exit code of a wait whose time is over.
+/// Exit code when a wait times out.
 pub(crate) const EXIT_TIMEOUT: u8 = 3;
 
-/// The exit code of an agent that the cluster does not take, or no more: started again just as before,
-/// it would end again.
+/// Exit code of an agent that the cluster rejects. Restarting it unchanged would fail again.
 pub(crate) const EXIT_REFUSED: u8 = 4;
 
-/// Why a verb failed.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CliError {
-    /// The command line asks for something that cannot be.
+    /// The arguments are invalid or cannot be carried out.
     #[error("{0}")]
     Usage(String),
-    /// The command line names a kind that is not known, or not yet.
+    /// The arguments name a kind that is unknown or has not been discovered yet.
     #[error("the server doesn't have a resource type {0:?}")]
     UnknownKind(String),
-    /// No cluster is configured.
+    /// The kubeconfig is missing or invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A request failed.
-    #[error("{}", server_says(.0))]
+    #[error("{}", format_client_error(.0))]
     Client(#[from] ClientError),
-    /// A request about an object of a manifest failed.
-    #[error("{place}: {}", server_says(source))]
+    /// A request for an object from a manifest failed.
+    #[error("{place}: {}", format_client_error(source))]
     At {
-        /// The object's place.
+        /// The object's file and line.
         place: Place,
-        /// Why.
+        /// The request's error.
         source: ClientError,
     },
-    /// A document of a manifest cannot be used.
+    /// A document in a manifest is invalid.
     #[error("{place}: {message}")]
     Document {
-        /// Its place.
+        /// The document's file and line.
         place: Place,
-        /// Why.
+        /// What is wrong with the document.
         message: String,
     },
-    /// A manifest cannot be understood.
+    /// A manifest cannot be parsed.
     #[error(transparent)]
     Manifest(#[from] ManifestError),
     /// A file cannot be read or written.
     #[error("cannot {doing} {}", path.display())]
     File {
-        /// `read`, `write`, …
+        /// The attempted operation, such as `read` or `write`.
         doing: &'static str,
-        /// The file.
+        /// The file's path.
         path: PathBuf,
-        /// What the operating system said.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// Standard output is gone: whoever read it has seen enough.
+    /// The reader closed standard output, as `head` does. This exits with 0.
     #[error("standard output was closed")]
     Closed,
     /// Standard output cannot be written.
     #[error("cannot write to standard output")]
     Output(#[source] std::io::Error),
-    /// A program cannot be run.
+    /// An external program cannot be started.
     #[error("cannot run {program}")]
     Run {
-        /// The program.
+        /// The program's name.
         program: String,
-        /// What the operating system said.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// Something waited for has failed.
+    /// An operation or an awaited workload failed.
     #[error("{0}")]
     Failed(String),
-    /// Something waited for took too long; `code` differs from verb to verb, as in kubectl.
+    /// A wait timed out. As in kubectl, `code` depends on the command.
     #[error("{message}")]
     Timeout {
-        /// What had not happened.
+        /// Describes what was being waited for.
         message: String,
         /// The exit code.
         code: u8,
     },
     /// The async runtime cannot start.
-    #[error("cannot start the program's threads")]
+    #[error("cannot start the async runtime")]
     Runtime(#[source] std::io::Error),
-    /// A session with a pod, or a part of the process behind `dev`, `server` or `agent` failed.
+    /// An operation failed with an underlying error, such as a pod session or a component of `dev`, `server` or
+    /// `agent`.
     #[error("{doing}")]
     Process {
-        /// What was attempted, as a sentence: `cannot listen on 0.0.0.0:6443`.
+        /// What failed, such as `cannot listen on 0.0.0.0:6443`.
         doing: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The cluster does not take this agent.
+    /// The cluster rejected this agent.
     #[error("{doing}")]
     Refused {
-        /// What was attempted.
+        /// What failed.
         doing: String,
-        /// What the cluster says, and what to do.
+        /// The reason for the rejection, and how to fix it.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// A command in a container ended with this code.
+    /// A command in a container exited with this code.
     #[error("command terminated with exit code {0}")]
     Exited(u8),
-    /// The errors were printed one by one already.
-    #[error("some of it failed")]
+    /// The individual errors have already been printed.
+    #[error("some operations failed")]
     Reported,
 }
 
@@ -148,19 +148,19 @@ impl CliError {
         }
     }
 
-    /// Whether there is nothing to tell: the reader left, or it was told already.
+    /// Whether to print nothing, because stdout was closed or the errors were already printed.
     pub(crate) fn is_silent(&self) -> bool {
         matches!(self, Self::Closed | Self::Reported)
     }
 
-    /// One line: the error and its causes.
+    /// Formats the error and its chain of causes as one line.
     pub(crate) fn line(&self) -> String {
         let mut line = self.to_string();
         if !line.starts_with("Error from server") {
             line.insert_str(0, "error: ");
         }
         let mut cause = self.source();
-        // These carry a client's error as text and as source; its own cause comes next.
+        // These variants already include their source in the message, so skip to its cause.
         if matches!(self, Self::At { .. } | Self::Client(_)) {
             cause = cause.and_then(Error::source);
         }
@@ -173,8 +173,8 @@ impl CliError {
     }
 }
 
-/// kubectl's words for an error of the server; the error's own words for all others.
-fn server_says(error: &ClientError) -> String {
+/// Formats a server error as kubectl does; other errors keep their own message.
+fn format_client_error(error: &ClientError) -> String {
     let Some(status) = error.status() else {
         return error.to_string();
     };
@@ -221,7 +221,7 @@ mod tests {
             (
                 CliError::Client(refused()),
                 "error: cannot reach https://127.0.0.1:6443; check the address and that the \
-                 server runs: connection refused",
+                 server is running: connection refused",
             ),
             (
                 CliError::Failed("rollout failed".into()),

@@ -1,4 +1,4 @@
-//! `skiff events`, and the events of one object for `describe`.
+//! `skiff events`, and fetching one object's events for `describe`.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Millis};
@@ -11,7 +11,7 @@ use crate::resource;
 use crate::table::Table;
 use crate::{age, json, print};
 
-/// Runs the verb.
+/// Runs `skiff events`.
 pub(crate) async fn run(cluster: &Cluster, args: &EventsArgs) -> Result<(), CliError> {
     let mut options = ListOptions::default();
     if let Some(about) = &args.about {
@@ -51,7 +51,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &EventsArgs) -> Result<(), CliE
             Ok(Event::Restarted(events)) => events,
             Ok(Event::Deleted(_)) => Vec::new(),
             Err(error) => {
-                print::warning(&format!("{}; trying again", CliError::from(error).line()));
+                print::warning(&format!("{}; retrying", CliError::from(error).line()));
                 Vec::new()
             }
         };
@@ -99,7 +99,7 @@ fn table(events: &[Value], with_namespace: bool) -> Table {
     table
 }
 
-/// The events about one object, the oldest first.
+/// The events of one object, oldest first.
 pub(crate) async fn about(
     cluster: &Cluster,
     key: &Key,
@@ -123,7 +123,7 @@ pub(crate) async fn about(
     Ok(events)
 }
 
-/// `3m (x5 over 10m)`, or `3m`.
+/// Formats an event's age, as in `3m` or `3m (x5 over 10m)`.
 pub(crate) fn seen(event: &Value, now: Millis) -> String {
     let last = age::since(last_text(event), now);
     let count = json::int(event, "/count").max(json::int(event, "/series/count"));

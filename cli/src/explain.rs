@@ -1,4 +1,4 @@
-//! `skiff explain`: the fields of a kind, from the server's OpenAPI document.
+//! `skiff explain`: prints the fields of a kind from the server's OpenAPI document.
 
 use serde_json::{Value, json};
 use skiff_api::json::{at, entries, items, text};
@@ -9,10 +9,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{print, resource};
 
-/// Levels of fields, and of lists in lists, that are followed: a type may be made of itself.
+/// Maximum nesting of fields and lists to follow, because a type can be recursive.
 const DEPTH_MAX: usize = 32;
 
-/// Runs the verb.
+/// Runs `skiff explain`.
 pub(crate) async fn run(cluster: &Cluster, args: &ExplainArgs) -> Result<(), CliError> {
     let mut path = args.path.split_terminator('.');
     let info = resource::kind(path.next().unwrap_or_default())?.info();
@@ -44,7 +44,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &ExplainArgs) -> Result<(), Cli
     fields(&document, object, 1, args)
 }
 
-/// The name of a type, and the schema behind its references, lists and maps.
+/// Follows references, lists and maps. Returns the type's display name, such as `[]Container`, and the innermost
+/// schema.
 fn unwrapped<'a>(document: &'a Value, mut schema: &'a Value) -> (String, &'a Value) {
     let mut around = String::new();
     for _ in 0..DEPTH_MAX {
@@ -90,7 +91,7 @@ fn fields(
     Ok(())
 }
 
-/// Prints a description. Only custom kinds have any.
+/// Prints a schema's description. Only custom kinds have descriptions.
 fn describe(schema: &Value) -> Result<(), CliError> {
     let mut lines = text(schema, "/description").lines();
     lines.try_for_each(|line| print::line(&format!("    {line}")))

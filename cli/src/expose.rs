@@ -1,8 +1,8 @@
-//! `skiff expose`: makes a service in front of the pods of something that is there already.
+//! `skiff expose`: creates a Service for the pods of an existing object.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON that is made here: a field that is missing is made"
+    reason = "indexing a JSON object built here inserts a missing field instead of panicking"
 )]
 
 use serde_json::{Map, Value, json};
@@ -14,12 +14,12 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, resource};
 
-/// Runs the verb.
+/// Runs `skiff expose`.
 pub(crate) async fn run(cluster: &Cluster, args: &ExposeArgs) -> Result<(), CliError> {
     let targets = resource::parse_named(&args.resources)?;
     let named: usize = targets.iter().map(|target| target.names.len()).sum();
     if named > 1 && args.name.is_some() {
-        let message = "--name goes with one resource only";
+        let message = "--name can be used with only one resource";
         return Err(CliError::Usage(message.into()));
     }
     for target in targets {
@@ -50,7 +50,7 @@ async fn create(cluster: &Cluster, service: &Value, dry_run: DryRun) -> Result<(
     print::line(&format!("{name} exposed{}", dry_run.suffix()))
 }
 
-/// The service in front of an object's pods.
+/// Builds the Service for an object's pods.
 fn service(kind: Kind, exposed: &Value, args: &ExposeArgs) -> Result<Value, CliError> {
     let selector = selector(kind, exposed)?;
     let ports = match args.port {
@@ -90,7 +90,7 @@ fn service(kind: Kind, exposed: &Value, args: &ExposeArgs) -> Result<Value, CliE
     }))
 }
 
-/// The labels by which the object's pods are found.
+/// The labels that select the object's pods.
 fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError> {
     let refuse = |message: &str| Err(CliError::Usage(message.to_owned()));
     let pointer = if kind == Kind::Pod {
@@ -99,7 +99,9 @@ fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError>
         "/spec/selector"
     } else if matches!(kind, Kind::Deployment | Kind::ReplicaSet) {
         if !json::items(exposed, "/spec/selector/matchExpressions").is_empty() {
-            return refuse("couldn't convert expressions: a service selects by labels alone");
+            return refuse(
+                "couldn't convert expressions: a Service selector supports only matchLabels",
+            );
         }
         "/spec/selector/matchLabels"
     } else {
@@ -110,11 +112,11 @@ fn selector(kind: Kind, exposed: &Value) -> Result<Map<String, Value>, CliError>
         Some(_) | None if kind == Kind::Pod => {
             refuse("the pod has no labels and cannot be exposed")
         }
-        Some(_) | None => refuse("it selects no pods and cannot be exposed"),
+        Some(_) | None => refuse("the object has no pod selector and cannot be exposed"),
     }
 }
 
-/// The ports that the object's containers name, or a service's own.
+/// The ports that the object's containers declare, or a Service's own ports.
 fn container_ports(kind: Kind, exposed: &Value) -> Vec<Value> {
     if kind == Kind::Service {
         let ports = json::items(exposed, "/spec/ports").iter();

@@ -1,4 +1,4 @@
-//! The gateway of a server, and `skiff gateway`: what is served where.
+//! Runs a gateway inside a server process, and dispatches the `skiff gateway` subcommands.
 
 mod routes;
 mod status;
@@ -21,10 +21,10 @@ use crate::args::{Connection, GatewayCommand};
 use crate::error::CliError;
 use crate::{connect, print, process};
 
-/// The server writes a new kubeconfig long before the old one is of no use.
+/// Interval between checks for a new admin kubeconfig. The server renews it long before it expires.
 const KUBECONFIG_LOOK: Duration = Duration::from_secs(5);
 
-/// Runs one of the verbs.
+/// Runs a `skiff gateway` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: GatewayCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     match verb {
@@ -33,17 +33,18 @@ pub(crate) async fn run(connection: &Connection, verb: GatewayCommand) -> Result
     }
 }
 
-/// A gateway that runs beside a server.
+/// A handle to a gateway that runs inside a server process.
 pub(crate) struct Running {
     serving: JoinHandle<()>,
     following: JoinHandle<()>,
     stop: CancellationToken,
 }
 
-/// Where a gateway can listen whose addresses nobody named: at the usual ports, or else at the first free
-/// ones from 8080 and 8443 on. The caller says which.
+/// Picks free listen addresses if the user gave none. Tries ports 80 and 443, then ports from 8080 and 8443 upward.
+///
+/// Explicit addresses are returned unchanged.
 pub(crate) fn free(wanted: Listen) -> Listen {
-    /// Ports that are tried.
+    /// Number of fallback ports to try.
     const TRIES: u16 = 100;
     let is_free = |address: &SocketAddr| TcpListener::bind(address).is_ok();
     if wanted != Listen::default() {
@@ -63,9 +64,9 @@ pub(crate) fn free(wanted: Listen) -> Listen {
     }
 }
 
-/// Starts a gateway beside a server; it sees the cluster as its administrator does.
+/// Starts a gateway in the server's process. It uses the server's admin kubeconfig.
 pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Running, CliError> {
-    // By this name the servers know where it is reached.
+    // The servers find the gateway's address by this name.
     config.name.clone_from(&server.name);
     let listen = config.listen;
     let opened = Gateway::open(config).await;
@@ -79,13 +80,13 @@ pub(crate) async fn start(mut config: Config, server: &Server) -> Result<Running
     let stop = CancellationToken::new();
     let (until, seen) = (stop.clone(), catalog.clone());
     let serving = tokio::spawn(async move {
-        // Dropped with this task: where there are no nodes, it would wait for one for ever.
+        // These tasks are aborted with this one; without nodes, `warn_if_no_node` would wait forever.
         let mut beside = JoinSet::new();
         beside.spawn(warn_if_no_node(seen));
         beside.spawn(follow_kubeconfig(client.clone(), kubeconfig));
         let objects = watch::Sender::default();
         if let Err(error) = gateway.run(client, objects, catalog, applied, until).await {
-            tracing::error!(%error, "the gateway ended");
+            tracing::error!(%error, "the gateway stopped with an error");
         }
     });
     print::line(&format!("The gateway is at {listen}"))?;
@@ -100,8 +101,8 @@ fn admin(kubeconfig: &Path) -> Result<ClientConfig, CliError> {
     Ok(Kubeconfig::read(&[kubeconfig.to_owned()])?.client_config(None)?)
 }
 
-/// Uses the certificates of the server's kubeconfig, which are replaced before their time is over and when
-/// the cluster's CA becomes another.
+/// Reloads the client's certificates whenever the server's kubeconfig changes, which happens before they expire and on
+/// CA rotation.
 async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
     let text = || fs::read(&kubeconfig).unwrap_or_default();
     let mut known = text();
@@ -127,7 +128,7 @@ async fn follow_kubeconfig(client: Client, kubeconfig: PathBuf) {
 }
 
 impl Running {
-    /// Ends it; requests under way get their time.
+    /// Stops the gateway and waits for in-flight requests to drain.
     pub(crate) async fn stop(self) {
         self.stop.cancel();
         if let Err(error) = self.serving.await {
@@ -137,7 +138,8 @@ impl Running {
     }
 }
 
-/// Requests go straight to pods, which only nodes are sure to reach.
+/// Warns if this host is not a node. The gateway connects directly to pod IPs, and only nodes are guaranteed to have
+/// routes to them.
 async fn warn_if_no_node(mut catalog: watch::Receiver<Arc<Catalog>>) {
     let addresses = match catalog.wait_for(|catalog| has_nodes(catalog)).await {
         Ok(catalog) => catalog
@@ -148,8 +150,8 @@ async fn warn_if_no_node(mut catalog: watch::Receiver<Arc<Catalog>>) {
     };
     if !addresses.into_iter().any(is_own) {
         tracing::warn!(
-            "this host is not a node: the gateway reaches pods only if this host has routes to \
-             the nodes' pod addresses; run an agent here, or the gateway on an agent"
+            "this host is not a node, so the gateway can reach pods only if this host has routes to the \
+                 pod IP ranges; run an agent here, or run the gateway on an agent"
         );
     }
 }
@@ -158,7 +160,7 @@ fn has_nodes(catalog: &Catalog) -> bool {
     catalog.nodes().any(|node| node.address.is_some())
 }
 
-/// Whether an address is one of this host's. Nothing is sent for it.
+/// Whether `address` belongs to this host. Only binds a socket; sends nothing.
 fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }

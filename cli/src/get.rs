@@ -1,4 +1,4 @@
-//! `skiff get`: tables made by the server, or the objects themselves.
+//! `skiff get`: prints server-side tables or the objects themselves.
 
 mod columns;
 mod go_template;
@@ -19,13 +19,13 @@ use crate::{json, print};
 use columns::CustomColumns;
 use skiff_api::jsonpath::Template;
 
-/// The form of answer that is a table.
+/// `Accept` value that requests a server-side table.
 pub(crate) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 
 /// Rows per request.
 const PAGE: &str = "500";
 
-/// Runs the verb.
+/// Runs `skiff get`.
 pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliError> {
     let targets = resource::resolve(cluster, &args.selection.resources).await?;
     let filter = Filter {
@@ -50,7 +50,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GetArgs) -> Result<(), CliErro
     }
 }
 
-/// What is asked and how it is shown.
+/// The state of one `skiff get`: the cluster, the arguments and the filter.
 struct View<'a> {
     cluster: &'a Cluster,
     args: &'a GetArgs,
@@ -86,7 +86,7 @@ impl View<'_> {
         outcome
     }
 
-    /// Sorts the rows of a table by a field of their objects, if that was asked for.
+    /// Sorts a table's rows by the `--sort-by` field of their objects, if one was given.
     fn sort(&self, table: &mut Value) -> Result<(), CliError> {
         let rows = table.get_mut("rows").and_then(Value::as_array_mut);
         match (&self.args.sort_by, rows) {
@@ -95,7 +95,7 @@ impl View<'_> {
         }
     }
 
-    /// A request for a table; whoever sorts needs whole objects in it.
+    /// Builds a request for a table. With `--sort-by`, the rows must include the full objects.
     fn ask(&self, path: String) -> Request {
         let objects = self.args.sort_by.as_ref().map(|_| "Object");
         Request::get(path)
@@ -103,7 +103,7 @@ impl View<'_> {
             .query_opt("includeObject", objects)
     }
 
-    /// The server's table of a target. Names that do not exist are told at once.
+    /// Fetches the server-side table for a target. Prints an error for each name that does not exist.
     async fn table(
         &self,
         target: &Target,
@@ -114,7 +114,7 @@ impl View<'_> {
         }
         if self.filter.labels.is_some() || self.filter.fields.is_some() {
             return Err(CliError::Usage(
-                "a selector and names do not go together".into(),
+                "names cannot be combined with a selector".into(),
             ));
         }
         let mut merged = None;
@@ -129,7 +129,7 @@ impl View<'_> {
         Ok(merged)
     }
 
-    /// Goes on after an object that does not exist; other errors end the verb.
+    /// Prints a NotFound error and records it in `outcome`, so that the command continues. Returns any other error.
     fn tell(&self, error: ClientError, outcome: &mut Result<(), CliError>) -> Result<(), CliError> {
         if !error.is_not_found() {
             return Err(error.into());
@@ -141,7 +141,7 @@ impl View<'_> {
         Ok(())
     }
 
-    /// All rows of a collection, as one table.
+    /// Fetches all pages of a collection and merges them into one table.
     async fn collection(&self, kind: Kind) -> Result<Value, CliError> {
         let scope = self.cluster.scope(self.args.all_namespaces);
         let mut merged = None;
@@ -218,7 +218,7 @@ impl View<'_> {
         outcome
     }
 
-    /// Prints objects in a format that is no table.
+    /// Prints objects in a format other than a table.
     fn show(
         &self,
         found: Vec<(Kind, Value)>,
@@ -246,7 +246,7 @@ impl View<'_> {
         print::bytes(formatted(&value, format)?.as_bytes())
     }
 
-    /// Without what only machines read, unless that was asked for.
+    /// Removes `managedFields` unless `--show-managed-fields` is set.
     fn plain(&self, mut object: Value) -> Value {
         if self.args.show_managed_fields {
             return object;
@@ -261,7 +261,7 @@ impl View<'_> {
     }
 }
 
-/// Adds the rows of a table to those before.
+/// Appends the rows of `table` to `merged`.
 fn append(merged: &mut Option<Value>, mut table: Value) {
     let Some(before) = merged else {
         *merged = Some(table);
@@ -287,7 +287,7 @@ fn formatted(value: &Value, format: &OutputFormat) -> Result<String, CliError> {
     }
 }
 
-/// JSON with four spaces per level, as kubectl prints it.
+/// Formats JSON with a four-space indent, as kubectl does.
 pub(crate) fn pretty_json(value: &Value) -> String {
     let mut out = Vec::new();
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
@@ -297,7 +297,7 @@ pub(crate) fn pretty_json(value: &Value) -> String {
             out.push(b'\n');
             String::from_utf8_lossy(&out).into_owned()
         }
-        // A `Value` is JSON by construction; its own text is the same without the indentation.
+        // Serializing a `Value` cannot fail; fall back to compact JSON instead of panicking.
         Err(_) => format!("{value}\n"),
     }
 }

@@ -1,4 +1,4 @@
-//! `skiff history`: who has changed an object, from the servers' audit logs.
+//! `skiff history`: shows who changed an object, from the servers' audit logs.
 
 use serde_json::Value;
 use skiff_api::{Key, Millis};
@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::table::Table;
 use crate::{json, print, resource};
 
-/// Prints the changes, the oldest first.
+/// Prints an object's changes, oldest first.
 pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), CliError> {
     let target = resource::parse_slashed(&args.object.join("/"))?;
     let key = Key::new(target.kind, &cluster.namespace, &target.names.concat());
@@ -22,7 +22,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), Cli
     let history: Value = cluster.client.json(request).await?;
     for server in json::texts(&history, "/silentServers") {
         print::warning(&format!(
-            "server {server} does not answer: what it has recorded is missing"
+            "server {server} is unreachable; its audit records are missing from this list"
         ));
     }
     let mut table = Table::new(&["TIME", "USER", "FROM", "VERB", "CHANGED"]);
@@ -30,14 +30,16 @@ pub(crate) async fn run(cluster: &Cluster, args: &HistoryArgs) -> Result<(), Cli
         table.row(row(change));
     }
     if table.is_empty() {
-        print::note(&format!("No change of {key} by a client is on record"));
+        print::note(&format!(
+            "No changes to {key} by a client found in the audit log"
+        ));
         return Ok(());
     }
     print::text(&table.text(true))
 }
 
 fn row(change: &Value) -> Vec<String> {
-    // Clients choose these texts, and a terminal obeys control characters.
+    // Clients control these strings, so replace control characters before they reach the terminal.
     let text = |at| json::text(change, at).replace(char::is_control, "?");
     let user = match &*text("/as") {
         "" => text("/user"),

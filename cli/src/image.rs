@@ -1,5 +1,5 @@
-//! `skiff image load`: an image of this machine on its way to the nodes, through any server. It is
-//! never in memory as a whole.
+//! `skiff image load`: streams a local image to the nodes through a server. The image is never held in memory as a
+//! whole.
 
 use std::io;
 use std::path::Path;
@@ -21,12 +21,12 @@ use crate::connect;
 use crate::error::CliError;
 use crate::{json, print, process, progress};
 
-/// Bytes read from a file at once.
+/// Size of each read from a file.
 const PIECE: usize = 64 << 10;
 
 type Archive = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
-/// Runs one of the verbs.
+/// Runs a `skiff image` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: ImageCommand) -> Result<(), CliError> {
     match verb {
         ImageCommand::Load(args) => load(connection, &args).await,
@@ -36,11 +36,11 @@ pub(crate) async fn run(connection: &Connection, verb: ImageCommand) -> Result<(
 async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     let mut archive = open(args).await?;
-    // An Engine needs a while before the first bytes of a large image, in which no server has to wait.
+    // Docker can be slow to produce the first bytes of a large image. Wait for them before opening the request.
     let first = archive.next().await.transpose();
     let first = first.map_err(|source| process::process("cannot read the image", source))?;
     let archive = stream::iter(first.map(Ok)).chain(archive);
-    // This finds a server that answers: what follows can be sent only once.
+    // Fail over to a reachable server now, because the upload cannot be retried.
     let options = ListOptions::default();
     cluster
         .client
@@ -53,11 +53,11 @@ async fn load(connection: &Connection, args: &LoadArgs) -> Result<(), CliError> 
     let size = std::fs::metadata(&args.image).ok().map(|file| file.len());
     let answer = progress::upload(&cluster.client, request, archive.boxed(), size).await?;
     let answer: Value = serde_json::from_slice(&answer)
-        .map_err(|source| process::process("cannot read the server's answer", source))?;
+        .map_err(|source| process::process("cannot parse the server's response", source))?;
     report(&answer)
 }
 
-/// Finds out what is meant, and opens it.
+/// Opens the image archive: standard input, a file, or an export from Docker.
 async fn open(args: &LoadArgs) -> Result<Archive, CliError> {
     let path = match &*args.image {
         "-" => Path::new("/dev/stdin"),
@@ -74,12 +74,13 @@ async fn open(args: &LoadArgs) -> Result<Archive, CliError> {
     let saved = docker::save(&args.docker_host, &args.image).await;
     saved.map_err(|source| {
         let image = &args.image;
-        let doing = format!("{image} is no file here, and Docker cannot give it out as an image");
+        let doing =
+            format!("{image} is not a file, and Docker cannot export an image with that name");
         process::process(doing, source)
     })
 }
 
-/// A file as the body of a request.
+/// Streams a file in chunks, for use as a request body.
 pub(crate) fn pieces(file: File) -> Archive {
     let pieces = stream::try_unfold(file, async |mut file| {
         let mut piece = BytesMut::with_capacity(PIECE);
@@ -89,7 +90,7 @@ pub(crate) fn pieces(file: File) -> Archive {
     pieces.boxed()
 }
 
-/// Prints what became of the image on each node.
+/// Prints the result of the load for each node.
 fn report(answer: &Value) -> Result<(), CliError> {
     let nodes = answer.get("nodes").and_then(Value::as_array);
     let nodes: Vec<&Value> = nodes.into_iter().flatten().collect();
@@ -108,20 +109,20 @@ fn report(answer: &Value) -> Result<(), CliError> {
     }
     if let Some(image) = latest {
         print::warning(&format!(
-            "pods ask a registry for {image}, because its tag is \"latest\". Write \
-             `imagePullPolicy: IfNotPresent` beside the image, or give it another tag."
+            "pods will still pull {image} from a registry, because its tag is \"latest\". Set \
+                 `imagePullPolicy: IfNotPresent` on the container, or use another tag."
         ));
     }
     match failed {
         0 => Ok(()),
         _ => Err(CliError::Failed(format!(
-            "{failed} of {} nodes did not take the image",
+            "{failed} of {} nodes failed to load the image",
             nodes.len()
         ))),
     }
 }
 
-/// Whether pods that do not say otherwise pull an image although it is there.
+/// Whether the default pull policy pulls this image even if the node already has it.
 fn is_pulled(image: &str) -> bool {
     !image.starts_with("sha256:") && ImageName::parse(image).is_latest()
 }
@@ -138,7 +139,7 @@ mod tests {
         let bad = json!({"node": "b", "error": "no space left on device"});
         assert!(report(&json!({"nodes": [good]})).is_ok());
         let failed = report(&json!({"nodes": [good, bad]})).unwrap_err();
-        assert_eq!(failed.to_string(), "1 of 2 nodes did not take the image");
+        assert_eq!(failed.to_string(), "1 of 2 nodes failed to load the image");
     }
 
     #[tokio::test]

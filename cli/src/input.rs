@@ -1,4 +1,4 @@
-//! Reading manifests: files, folders, standard input → documents with their kind and place.
+//! Reads manifests from files, directories and standard input, and resolves each document's kind and source location.
 
 use std::fs;
 use std::io::Read;
@@ -12,24 +12,24 @@ use crate::connect::Cluster;
 use crate::discover;
 use crate::error::CliError;
 
-/// The largest manifest that is read; an object may have 3 MB, a file many of them.
+/// Maximum size of a manifest file. One object can be 3 MB, and a file can hold many.
 const INPUT_MAX: u64 = 64 << 20;
 
-/// What stands for standard input among the files.
+/// The file name that means standard input.
 const STDIN: &str = "-";
 
-/// An object of a manifest that can be sent.
+/// An object from a manifest, ready to send to the server.
 #[derive(Clone, Debug)]
 pub(crate) struct Manifest {
-    /// Where it stands.
+    /// The object's file and line.
     pub place: Place,
-    /// What it is.
+    /// The object's kind, namespace and name.
     pub key: Key,
-    /// All of it, with its namespace.
+    /// The full object, with its namespace filled in.
     pub value: Value,
 }
 
-/// Reads all objects that can have a name from the given files, in order.
+/// Reads all objects from `files`, in order. Runs discovery if a kind is unknown.
 pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Manifest>, CliError> {
     let mut documents = read_documents(files)?;
     documents.iter_mut().for_each(to_stored_version);
@@ -49,7 +49,7 @@ pub(crate) async fn read(cluster: &Cluster, files: &[PathBuf]) -> Result<Vec<Man
         .collect()
 }
 
-/// This client speaks one version of each built-in kind.
+/// Converts an `autoscaling/v1` autoscaler, because this client uses only one version of each built-in kind.
 fn to_stored_version(document: &mut Document) {
     let old = Resource::AUTOSCALERS_V1;
     if document.kind == old.kind().info().name && document.api_version == old.api_version() {
@@ -100,11 +100,11 @@ fn read_text(name: &str, path: &Path, from: impl Read) -> Result<Vec<Document>, 
         return Err(CliError::Usage(message));
     }
     let text = skiff_api::manifest::to_text(bytes)
-        .ok_or_else(|| CliError::Usage(format!("{} is no text", path.display())))?;
+        .ok_or_else(|| CliError::Usage(format!("{} is not a text file", path.display())))?;
     Ok(manifest::parse(name, &text)?)
 }
 
-/// A file itself, or the manifests in a folder by name.
+/// Expands a directory to its manifest files, sorted by name. A file is returned as is.
 fn expand(path: &Path) -> Result<Vec<PathBuf>, CliError> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -162,7 +162,7 @@ fn namespace(cluster: &Cluster, kind: Kind, document: &Document) -> Result<Strin
 }
 
 impl Manifest {
-    /// The error of a request about this object.
+    /// Adds this object's source location to a request error.
     pub(crate) fn failed(&self, source: skiff_client::ClientError) -> CliError {
         CliError::At {
             place: self.place.clone(),
@@ -170,10 +170,10 @@ impl Manifest {
         }
     }
 
-    /// Requires a name, which `generateName` is not.
+    /// Fails if the object has no `metadata.name`; `generateName` is not enough.
     pub(crate) fn named(&self) -> Result<(), CliError> {
         if self.key.name.is_empty() {
-            let message = "metadata.name is required; generateName works with `create` only".into();
+            let message = "metadata.name is required; generateName works only with `create`".into();
             return Err(CliError::Document {
                 place: self.place.clone(),
                 message,

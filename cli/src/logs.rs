@@ -1,4 +1,4 @@
-//! `skiff logs`: what containers print, of one pod or of several at once.
+//! `skiff logs`: prints the container logs of one or more pods.
 
 mod follow;
 
@@ -13,10 +13,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, resource, session};
 
-/// Lines per container if pods are chosen by label and nothing is said, as in kubectl.
+/// Default number of lines per container with `--selector`, as in kubectl.
 const SELECTED_TAIL: i64 = 10;
 
-/// The annotation that says which of several containers is meant.
+/// The pod annotation that names the default container.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
 /// One container's log.
@@ -26,7 +26,7 @@ struct Source {
     container: String,
 }
 
-/// Runs the verb.
+/// Runs `skiff logs`.
 pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliError> {
     let (pods, container) = pods(cluster, args).await?;
     if let Some(selector) = &args.selector
@@ -60,7 +60,8 @@ pub(crate) async fn run(cluster: &Cluster, args: &LogsArgs) -> Result<(), CliErr
     follow::all(cluster, args, sources).await
 }
 
-/// Goes on with the other containers where one has no log; ends where the output is gone.
+/// Prints one container's error and records it in `outcome`, so that the other logs continue. Returns the error if
+/// stdout is closed.
 fn tell(
     error: CliError,
     source: &Source,
@@ -74,7 +75,7 @@ fn tell(
     Ok(())
 }
 
-/// The pods meant, and the container if one was named.
+/// The selected pods, and the container name if one was given.
 async fn pods(
     cluster: &Cluster,
     args: &LogsArgs,
@@ -97,7 +98,7 @@ async fn pods(
     }
     let Some((what, rest)) = args.target.split_first() else {
         return Err(CliError::Usage(
-            "name a pod: POD, pod/NAME or deploy/NAME".into(),
+            "specify a pod: POD, pod/NAME or deploy/NAME".into(),
         ));
     };
     let container = args.container.clone().or_else(|| rest.first().cloned());
@@ -116,7 +117,7 @@ async fn pods(
     Ok((vec![pod_of(cluster, kind, &object).await?], container))
 }
 
-/// One of the pods that a workload selects, as kubectl chooses: a ready one if there is one.
+/// Picks one pod of a workload as kubectl does, preferring a ready one.
 async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, CliError> {
     let selector = object
         .pointer("/spec/selector")
@@ -124,7 +125,7 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
     let Some(selector) = selector else {
         let plural = kind.info().plural;
         return Err(CliError::Usage(format!(
-            "{plural} have no logs; name a pod or a workload"
+            "{plural} have no logs; specify a pod or a workload"
         )));
     };
     let selector = &match kind {
@@ -132,7 +133,7 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
         _ => selector.clone(),
     };
     let selector = LabelSelector::from_json(selector)
-        .map_err(|error| CliError::Usage(format!("the selector cannot be used: {error}")))?;
+        .map_err(|error| CliError::Usage(format!("invalid selector: {error}")))?;
     let options = ListOptions::labels(selector.to_string());
     let namespace = Some(json::namespace(object));
     let mut pods = cluster
@@ -157,7 +158,7 @@ async fn pod_of(cluster: &Cluster, kind: Kind, object: &Value) -> Result<Value, 
     Ok(pod)
 }
 
-/// The container that a pod's annotation names, or else its first.
+/// The container named by the pod's default-container annotation, or else its first container.
 pub(crate) fn default_container(pod: &Value) -> Option<&str> {
     let mut names = json::items(pod, "/spec/containers")
         .iter()
@@ -168,7 +169,7 @@ pub(crate) fn default_container(pod: &Value) -> Option<&str> {
         .or_else(|| names.next())
 }
 
-/// The containers that are meant.
+/// The names of the selected containers: the `named` one, `all` of them, or the default one.
 pub(crate) fn containers(
     pod: &Value,
     named: Option<&str>,
@@ -218,7 +219,7 @@ fn request(args: &LogsArgs, source: &Source) -> Request {
         .query_opt("sinceSeconds", since.map(|seconds| seconds.to_string()))
 }
 
-/// The request for a log from its first line.
+/// Builds the request for a complete log, ignoring `--tail` and `--since`.
 fn whole(args: &LogsArgs, source: &Source) -> Request {
     Request::get(object_path(&source.pod, Some(Subresource::Log)))
         .accept("*/*")
@@ -228,7 +229,7 @@ fn whole(args: &LogsArgs, source: &Source) -> Request {
         .query_opt("timestamps", args.timestamps.then_some("true"))
 }
 
-/// Copies a log as it is: it need not be text.
+/// Copies a log to stdout unchanged, since it may be binary.
 async fn stream(cluster: &Cluster, args: &LogsArgs, source: &Source) -> Result<(), CliError> {
     let mut stream = cluster.client.stream(request(args, source)).await?;
     while let Some(data) = stream.next().await? {
@@ -237,7 +238,7 @@ async fn stream(cluster: &Cluster, args: &LogsArgs, source: &Source) -> Result<(
     Ok(())
 }
 
-/// Copies a log line by line.
+/// Copies a log to stdout line by line, with a prefix if requested.
 async fn lines(cluster: &Cluster, args: &LogsArgs, source: &Source) -> Result<(), CliError> {
     let prefix = if args.prefix {
         source.prefix()

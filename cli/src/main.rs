@@ -1,5 +1,5 @@
-//! The `skiff` binary: server, agent and command line in one.
-//! Reads arguments, runs one verb, turns its error into one line and an exit code.
+//! The `skiff` binary: server, agent and CLI in one. Parses the arguments, runs one command, and turns its error into a
+//! one-line message and an exit code.
 
 mod age;
 mod agent;
@@ -59,7 +59,7 @@ use args::{Ask, Cli, Command, Connection};
 use connect::Cluster;
 use error::CliError;
 
-/// Objects are made on one thread and freed on another, which is slow with glibc's allocator.
+/// Objects are often allocated on one thread and freed on another, which is slow with glibc's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -68,7 +68,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return print::usage(&error),
     };
-    // These wait most of their lives: one thread is enough, and others would cost memory.
+    // The DNS server and the watchdog are mostly idle, so one thread is enough and saves memory.
     let mut builder = if matches!(cli.command, Command::Dns(_) | Command::Watchdog) {
         tokio::runtime::Builder::new_current_thread()
     } else {
@@ -111,11 +111,11 @@ async fn run(cli: Cli) -> Result<(), CliError> {
     }
 }
 
-/// The verbs that ask a server.
+/// Runs a kubectl-style command. If a kind is unknown, runs discovery and retries once.
 async fn ask(connection: &Connection, verb: Ask) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     match answer(&cluster, &verb).await {
-        // Nothing was done yet: kinds are the first thing that each verb looks at.
+        // Retrying is safe: every command resolves its kinds before it changes anything.
         Err(CliError::UnknownKind(_)) if discover::ask(&cluster).await? => {
             answer(&cluster, &verb).await
         }

@@ -1,4 +1,4 @@
-//! What `apply` remembers of a manifest, and how two values differ. Pure.
+//! The last-applied annotation of `apply`, and diffs between values. Does no I/O.
 
 mod three_way;
 
@@ -8,11 +8,11 @@ use crate::json;
 
 pub(crate) use three_way::patch;
 
-/// Where `apply` remembers what the manifest said, so that kubectl and skiff can be mixed.
+/// The annotation in which `apply` stores the manifest. It is kubectl's, so the two tools can be mixed.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The text that is remembered of a manifest: itself, without the memory of an earlier one. Written as
-/// kubectl writes it, to the letter, so that neither tool sees a change in what the other one wrote.
+/// The value of the last-applied annotation for a manifest, excluding any earlier such annotation. It matches kubectl's
+/// encoding byte for byte, so neither tool sees a change in what the other wrote.
 pub(crate) fn remembered(manifest: &Value) -> String {
     let mut manifest = manifest.clone();
     if let Some(meta) = json::map_at(&mut manifest, "metadata") {
@@ -23,7 +23,7 @@ pub(crate) fn remembered(manifest: &Value) -> String {
             annotations.remove(LAST_APPLIED);
         }
     }
-    // In JSON these characters stand in texts only.
+    // Escape these characters as Go does. In JSON they occur only inside strings.
     let mut text = format!("{manifest}\n");
     for c in ['<', '>', '&', '\u{2028}', '\u{2029}'] {
         text = text.replace(c, &format!("\\u{:04x}", u32::from(c)));
@@ -31,8 +31,7 @@ pub(crate) fn remembered(manifest: &Value) -> String {
     text
 }
 
-/// The manifest with its own text remembered in an annotation. If `last`, the text that is there, says
-/// the same in other letters, it stays.
+/// The manifest with its last-applied annotation set. The existing value `last` is kept if it is equivalent JSON.
 pub(crate) fn with_memory(manifest: &Value, last: &str) -> Value {
     let mut text = remembered(manifest);
     let read = |text: &str| serde_json::from_str::<Value>(text).ok();

@@ -1,4 +1,4 @@
-//! `skiff node`: what is done about one machine.
+//! `skiff node`: removes a node or cleans up a machine.
 
 mod clean;
 mod remove;
@@ -7,7 +7,7 @@ use crate::args::{Connection, NodeCommand};
 use crate::connect;
 use crate::error::CliError;
 
-/// Runs one of the verbs.
+/// Runs a `skiff node` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: NodeCommand) -> Result<(), CliError> {
     match verb {
         NodeCommand::Remove(args) => remove::run(&connect::connect(connection)?, &args).await,

@@ -1,4 +1,4 @@
-//! `skiff patch`: changes objects by a patch from the command line or from a file.
+//! `skiff patch`: updates objects with a patch from the command line or a file.
 
 use std::fs;
 
@@ -12,10 +12,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, resource};
 
-/// Runs the verb.
+/// Runs `skiff patch`.
 pub(crate) async fn run(cluster: &Cluster, args: &PatchArgs) -> Result<(), CliError> {
     if args.dry_run == DryRun::Client {
-        let why = "only the server knows how lists are merged; use --dry-run=server";
+        let why = "--dry-run=client is not supported, because the server applies the patch; use --dry-run=server";
         return Err(CliError::Usage(why.into()));
     }
     let patch = read(args)?;
@@ -47,7 +47,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &PatchArgs) -> Result<(), CliEr
     Ok(())
 }
 
-/// Patches an object; returns whether that changed it.
+/// Patches an object and returns whether it changed.
 async fn patch_one(
     cluster: &Cluster,
     key: &Key,
@@ -72,7 +72,7 @@ async fn patch_one(
     Ok(without_revision(before) != without_revision(after))
 }
 
-/// The patch, which may be written as YAML.
+/// Reads the patch, as JSON or YAML, from `--patch` or `--patch-file`.
 fn read(args: &PatchArgs) -> Result<Patch, CliError> {
     let (name, text) = match (&args.patch, &args.patch_file) {
         (Some(text), _) => ("--patch".to_owned(), text.clone()),

@@ -1,5 +1,5 @@
-//! The only place that writes to standard output and standard error.
-//! A reader who leaves (`| head`) ends the verb quietly.
+//! The only module that writes to standard output and standard error. A closed pipe (`| head`) ends the command without
+//! an error.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
@@ -7,19 +7,18 @@ use std::process::ExitCode;
 
 use crate::error::CliError;
 
-/// Writes a line.
+/// Writes a line to standard output.
 pub(crate) fn line(text: &str) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     write(&mut out, visible(text).as_bytes()).and_then(|()| write(&mut out, b"\n"))
 }
 
-/// Writes a text that has its own line ends.
+/// Writes text to standard output without adding a newline.
 pub(crate) fn text(text: &str) -> Result<(), CliError> {
     bytes(visible(text).as_bytes())
 }
 
-/// Shows characters that would command the terminal, as kubectl does: whoever writes objects or logs could
-/// fool their readers.
+/// Escapes control characters, as kubectl does, so that objects and logs cannot inject terminal escape sequences.
 fn visible(text: &str) -> Cow<'_, str> {
     let commands = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     if !text.contains(commands) {
@@ -36,7 +35,7 @@ fn visible(text: &str) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// Writes bytes as they are, and at once: they may be part of a stream, or data for a program.
+/// Writes bytes to standard output unescaped and flushes them, for streams and machine-readable data.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), CliError> {
     let mut out = io::stdout().lock();
     write(&mut out, bytes)?;
@@ -47,7 +46,7 @@ fn write(out: &mut impl Write, bytes: &[u8]) -> Result<(), CliError> {
     out.write_all(bytes).map_err(failed)
 }
 
-/// The error for output that could not be written.
+/// Converts a write error. A broken pipe becomes [`CliError::Closed`].
 pub(crate) fn failed(error: io::Error) -> CliError {
     if error.kind() == io::ErrorKind::BrokenPipe {
         CliError::Closed
@@ -56,19 +55,19 @@ pub(crate) fn failed(error: io::Error) -> CliError {
     }
 }
 
-/// Tells the user something that is not the answer.
+/// Prints an informational message to standard error.
 #[expect(
     clippy::let_underscore_must_use,
-    reason = "there is nobody left to tell"
+    reason = "a failed write to stderr cannot be reported"
 )]
 pub(crate) fn note(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", visible(text));
 }
 
-/// Warns the user.
+/// Prints a warning to standard error.
 #[expect(
     clippy::let_underscore_must_use,
-    reason = "there is nobody left to tell"
+    reason = "a failed write to stderr cannot be reported"
 )]
 pub(crate) fn warning(text: &str) {
     let (on, off) = if coloured() {
@@ -79,14 +78,14 @@ pub(crate) fn warning(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{on}Warning:{off} {}", visible(text));
 }
 
-/// Tells the user why the verb failed.
+/// Prints a command's error to standard error.
 pub(crate) fn error(error: &CliError) {
     if !error.is_silent() {
         note(&error.line());
     }
 }
 
-/// Answers a command line that is not understood, in one line, or one that asks for help.
+/// Handles a clap error: prints the requested help or version, or a one-line usage error.
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     if !error.use_stderr() {
         return match text(&error.render().to_string()) {
@@ -95,11 +94,11 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
         };
     }
     note(&usage_line(&error.render().to_string()));
-    // Not clap's 2: that is the exit code of a rollout that failed.
+    // Exit with 1 instead of clap's 2, because 2 means a failed rollout.
     ExitCode::FAILURE
 }
 
-/// clap's paragraphs as one line; what follows under `Usage:` is what --help is for.
+/// Condenses clap's error message to one line, dropping everything from `Usage:` on.
 fn usage_line(text: &str) -> String {
     let told = text
         .lines()
@@ -111,7 +110,7 @@ fn usage_line(text: &str) -> String {
     format!("{}; see --help", line.trim_end())
 }
 
-/// Whether someone looks at standard error: only then is progress shown.
+/// Whether standard error is a terminal.
 pub(crate) fn is_watched() -> bool {
     io::stderr().is_terminal()
 }
@@ -120,17 +119,17 @@ fn coloured() -> bool {
     is_watched() && std::env::var_os("NO_COLOR").is_none()
 }
 
-/// One line on the terminal that is written over again and again.
+/// A progress line on standard error that is updated in place.
 #[derive(Default)]
 pub(crate) struct Progress {
     shown: String,
 }
 
 impl Progress {
-    /// Shows what goes on now: in place on a terminal, else as a line of its own per change.
+    /// Shows `text`: in place on a terminal, otherwise as a new line whenever it changes.
     #[expect(
         clippy::let_underscore_must_use,
-        reason = "there is nobody left to tell"
+        reason = "a failed write to stderr cannot be reported"
     )]
     pub(crate) fn show(&mut self, text: &str) {
         if text == self.shown {
@@ -144,10 +143,10 @@ impl Progress {
         text.clone_into(&mut self.shown);
     }
 
-    /// Removes what was shown from the terminal.
+    /// Erases the progress line from the terminal.
     #[expect(
         clippy::let_underscore_must_use,
-        reason = "there is nobody left to tell"
+        reason = "a failed write to stderr cannot be reported"
     )]
     pub(crate) fn clear(&mut self) {
         if is_watched() && !self.shown.is_empty() {
@@ -196,7 +195,7 @@ mod tests {
             ),
             (
                 "get pods -o table",
-                "error: invalid value 'table' for '--output <FORMAT>': no output \
+                "error: invalid value 'table' for '--output <FORMAT>': unknown output \
                 format \"table\"; use json, yaml, wide, name, jsonpath=TEMPLATE, go-template=TEMPLATE or \
                 custom-columns=HEADING:PATH; see --help",
             ),

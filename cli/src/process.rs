@@ -1,4 +1,4 @@
-//! What `dev`, `server` and `agent` share: logging, and when to stop.
+//! Logging and signal handling shared by the long-running commands.
 
 use std::error::Error;
 use std::fs;
@@ -11,7 +11,7 @@ use crate::args::LogArgs;
 use crate::error::CliError;
 use crate::print;
 
-/// Sends the log to standard error: for people, or as JSON.
+/// Sets up logging to standard error, as text or JSON.
 pub(crate) fn start_log(args: &LogArgs, default: &str) {
     let wanted = args.log.as_deref().filter(|filter| !filter.is_empty());
     let filter = EnvFilter::new(wanted.unwrap_or(default));
@@ -19,7 +19,7 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
         .with_env_filter(filter)
         .with_ansi(print::is_watched())
         .with_writer(std::io::stderr);
-    // A second start in one process keeps the first log.
+    // If logging is already set up in this process, the first setup stays.
     let started = if args.log_json {
         log.json().try_init()
     } else {
@@ -28,25 +28,25 @@ pub(crate) fn start_log(args: &LogArgs, default: &str) {
     started.ok();
 }
 
-/// Makes a process that an agent has started one of its own, under this name.
+/// Detaches a helper process from the agent that started it, and sets its process name.
 pub(crate) fn detach(name: &str) {
-    // Out of the agent's session: what ends the agent, or its terminal, does not end it. It fails
-    // where a shell has made it the first of a group, and then there is nothing to leave.
+    // Start a new session, so that signals to the agent or its terminal do not reach this process. This fails
+    // harmlessly if a shell has already made it a process group leader.
     rustix::process::setsid().ok();
-    // The agent starts this program by its open file, after which `top` and `ss` would call it `exe`.
+    // The agent starts this program through `/proc/self/exe`, so `top` and `ss` would show it as `exe`.
     std::fs::write("/proc/self/comm", name).ok();
 }
 
-/// `skiff watchdog`.
+/// Runs `skiff watchdog`.
 pub(crate) async fn watchdog() -> Result<(), CliError> {
     detach("skiff-watchdog");
-    // It must outlive a lack of memory. Only root may ask for that.
+    // Exempt the watchdog from the OOM killer. This works only as root.
     fs::write("/proc/self/oom_score_adj", "-1000").ok();
     let watched = skiff_node_agent::fence::watchdog::run(until_stopped()).await;
     watched.map_err(|source| process("cannot watch fenced pods", source))
 }
 
-/// Waits for Ctrl-C, SIGTERM, or the end of the terminal.
+/// Waits for Ctrl-C, SIGTERM, or SIGHUP (unless it is ignored).
 pub(crate) async fn until_stopped() -> Result<(), CliError> {
     let failed = |source| process("cannot listen for signals", source);
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
@@ -66,7 +66,7 @@ pub(crate) async fn until_stopped() -> Result<(), CliError> {
     }
 }
 
-/// Whether this process was started to go on without its terminal, as by `nohup`: it ignores SIGHUP.
+/// Whether this process was started with SIGHUP ignored, as by `nohup`.
 fn outlives_terminal() -> bool {
     static IGNORED: LazyLock<bool> = LazyLock::new(|| {
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -77,7 +77,7 @@ fn outlives_terminal() -> bool {
     *IGNORED
 }
 
-/// A part of the process failed.
+/// Wraps `source` in a [`CliError::Process`]; `doing` says what failed.
 pub(crate) fn process(
     doing: impl Into<String>,
     source: impl Error + Send + Sync + 'static,

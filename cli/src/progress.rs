@@ -1,4 +1,5 @@
-//! The progress of a long transfer, on standard error: one updating line on a terminal, otherwise a line now and then.
+//! Shows the progress of a long transfer on standard error: one updating line on a terminal, otherwise a new line at
+//! intervals.
 
 use std::io::{self, Read};
 use std::pin::pin;
@@ -13,21 +14,22 @@ use tokio::time::timeout;
 
 use crate::print;
 
-/// Between two updates on a terminal.
+/// Interval between updates on a terminal.
 const TERMINAL_EVERY: Duration = Duration::from_millis(500);
-/// Between two lines in a log.
+/// Interval between lines when standard error is not a terminal.
 const LOG_EVERY: Duration = Duration::from_secs(10);
-/// How long an upload may make no progress. Longer than a server waits for a node, so that its error is the one shown.
+/// Maximum time without upload progress. It exceeds the server's timeout for a node, so that the server's error is the
+/// one shown.
 const UPLOAD_IDLE_MAX: Duration = Duration::from_secs(20 * 60);
 
-/// Shows how far a transfer is. A short transfer shows nothing.
+/// Displays the progress of a transfer. A short transfer shows nothing.
 pub(crate) struct Meter {
     line: print::Progress,
     every: Duration,
     began: Instant,
     shown_at: Instant,
     bytes: u64,
-    /// The expected size.
+    /// The expected size in bytes, if known.
     pub(crate) total: Option<u64>,
 }
 
@@ -51,7 +53,7 @@ impl Meter {
         self.set(self.bytes + bytes as u64, "");
     }
 
-    /// `retrying` is the failure that holds the transfer up, or empty.
+    /// Updates the byte count. `retrying` is the error that is delaying the transfer, or empty.
     pub(crate) fn set(&mut self, bytes: u64, retrying: &str) {
         self.bytes = bytes;
         if self.shown_at.elapsed() >= self.every {
@@ -63,7 +65,7 @@ impl Meter {
 }
 
 fn describe(bytes: u64, total: Option<u64>, elapsed: Duration, retrying: &str) -> String {
-    /// A line that wraps on a terminal cannot be overwritten.
+    /// Maximum line length, because a line that wraps cannot be overwritten.
     const COLUMNS: usize = 79;
     let megabytes = |bytes: u64| format!("{}.{} MB", bytes / 1_000_000, bytes / 100_000 % 10);
     let amount = match total.filter(|total| *total >= bytes.max(1)) {
@@ -85,7 +87,7 @@ fn describe(bytes: u64, total: Option<u64>, elapsed: Duration, retrying: &str) -
     line.chars().take(COLUMNS).collect()
 }
 
-/// A reader that shows how much was read.
+/// A reader that displays how many bytes were read.
 pub(crate) struct Metered<R>(R, Meter);
 
 impl<R> Metered<R> {
@@ -100,7 +102,7 @@ impl<R: Read> Read for Metered<R> {
     }
 }
 
-/// Sends a request with a long body and collects the answer. It has no deadline, only a limit on time without progress.
+/// Uploads a large body and returns the response. There is no overall deadline, only an idle timeout.
 pub(crate) async fn upload(
     client: &Client,
     mut request: Request,

@@ -1,4 +1,4 @@
-//! Which addresses a new cluster must leave alone: those that this machine uses already.
+//! Finds the IP ranges already in use on this machine, which a new cluster must avoid.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -6,8 +6,8 @@ use std::path::Path;
 use skiff_control_plane::network::Range;
 use skiff_node_agent::machine::ranges;
 
-/// The ranges that this machine uses, if a cluster is about to be made in that data directory; one
-/// that is there keeps its own. `docker_host` is the Engine whose networks count as well.
+/// The IPv4 ranges in use on this machine, including the Docker networks at `docker_host`. Empty if `data_dir` already
+/// holds a cluster, which keeps its ranges.
 pub(crate) async fn taken(data_dir: &Path, docker_host: Option<&str>) -> Vec<Range> {
     if data_dir.join("db").exists() {
         return Vec::new();

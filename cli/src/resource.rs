@@ -1,5 +1,4 @@
-//! What people type for objects, `pods,deploy`, `pod/a`, `all`, → kinds and names; and fetching
-//! them.
+//! Parses resource arguments such as `pods,deploy`, `pod/a` and `all` into kinds and names, and fetches the objects.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Scope};
@@ -9,28 +8,28 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{discover, json};
 
-/// One kind, and the names of the objects meant; all of them if there is no name.
+/// A kind and the selected object names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
     /// The kind.
     pub kind: Kind,
-    /// The names.
+    /// The object names; empty selects the whole collection.
     pub names: Vec<String>,
 }
 
-/// Which objects of a collection.
+/// Restricts which objects of a collection are listed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter<'a> {
-    /// With these labels.
+    /// A label selector.
     pub labels: Option<&'a str>,
-    /// With these field values.
+    /// A field selector.
     pub fields: Option<&'a str>,
-    /// Of all namespaces.
+    /// Whether to list all namespaces.
     pub all_namespaces: bool,
 }
 
 impl Filter<'_> {
-    /// The options of a list.
+    /// The list options for this filter.
     pub(crate) fn options(&self) -> ListOptions {
         ListOptions {
             label_selector: self.labels.map(str::to_owned),
@@ -40,7 +39,7 @@ impl Filter<'_> {
     }
 }
 
-/// Reads `TYPE[,TYPE…] [NAME…]` or `TYPE/NAME…`.
+/// Parses `TYPE[,TYPE…] [NAME…]` or `TYPE/NAME…`.
 pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
     if words.iter().any(|word| word.contains('/')) {
         return words
@@ -51,7 +50,7 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
     }
     let Some((types, names)) = words.split_first() else {
         return Err(CliError::Usage(
-            "name a resource: TYPE, TYPE NAME or TYPE/NAME".into(),
+            "specify a resource: TYPE, TYPE NAME or TYPE/NAME".into(),
         ));
     };
     let mut targets = Vec::new();
@@ -61,7 +60,7 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
             kinds = vec![kind(word)?];
         } else if !names.is_empty() {
             return Err(CliError::Usage(format!(
-                "`{word}` and names do not go together"
+                "names cannot be combined with `{word}`"
             )));
         }
         targets.extend(kinds.into_iter().map(|kind| Target {
@@ -72,7 +71,7 @@ pub(crate) fn parse(words: &[String]) -> Result<Vec<Target>, CliError> {
     Ok(targets)
 }
 
-/// As [`parse`], and a built-in category such as `all` includes the custom kinds that have joined it.
+/// Like [`parse`], but first runs discovery for a built-in category such as `all`, which can include custom kinds.
 pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<Target>, CliError> {
     let is_built_in = |word| Kind::all().any(|kind| kind.info().categories.contains(&word));
     if words
@@ -84,26 +83,26 @@ pub(crate) async fn resolve(cluster: &Cluster, words: &[String]) -> Result<Vec<T
     parse(words)
 }
 
-/// Reads what must name objects, not whole collections.
+/// Like [`parse`], but requires object names.
 pub(crate) fn parse_named(words: &[String]) -> Result<Vec<Target>, CliError> {
     let targets = parse(words)?;
     match targets.iter().find(|target| target.names.is_empty()) {
         Some(target) => {
             let singular = target.kind.info().singular;
             Err(CliError::Usage(format!(
-                "name the {singular}: {singular}/NAME"
+                "specify a {singular} name: {singular}/NAME"
             )))
         }
         None => Ok(targets),
     }
 }
 
-/// The kind that a word stands for.
+/// Looks up a kind by its name, plural or short name.
 pub(crate) fn kind(word: &str) -> Result<Kind, CliError> {
     Kind::by_alias(word).ok_or_else(|| CliError::UnknownKind(word.to_owned()))
 }
 
-/// Reads `TYPE/NAME`.
+/// Parses `TYPE/NAME`.
 pub(crate) fn parse_slashed(word: &str) -> Result<Target, CliError> {
     match word.split_once('/') {
         Some((alias, name)) if !alias.is_empty() && !name.is_empty() && !name.contains('/') => {
@@ -113,12 +112,12 @@ pub(crate) fn parse_slashed(word: &str) -> Result<Target, CliError> {
             })
         }
         _ => Err(CliError::Usage(format!(
-            "{word:?} is not TYPE/NAME; all words need a slash if one has it"
+            "{word:?} is not TYPE/NAME; if one argument has a slash, all must have one"
         ))),
     }
 }
 
-/// Neighbours of one kind become one target.
+/// Merges adjacent targets of the same kind.
 fn join(targets: Vec<Target>) -> Vec<Target> {
     let mut joined: Vec<Target> = Vec::new();
     for target in targets {
@@ -130,7 +129,7 @@ fn join(targets: Vec<Target>) -> Vec<Target> {
     joined
 }
 
-/// Fetches the objects meant. A name that does not exist is an error.
+/// Fetches the selected objects. A name that does not exist is an error.
 pub(crate) async fn fetch(
     cluster: &Cluster,
     targets: &[Target],
@@ -149,7 +148,7 @@ pub(crate) async fn fetch(
         }
         if filter.labels.is_some() || filter.fields.is_some() {
             return Err(CliError::Usage(
-                "a selector and names do not go together".into(),
+                "names cannot be combined with a selector".into(),
             ));
         }
         for name in &target.names {
@@ -163,7 +162,7 @@ pub(crate) async fn fetch(
     Ok(found)
 }
 
-/// Items of lists come without apiVersion and kind.
+/// Fills in `apiVersion` and `kind`, which list items lack.
 pub(crate) fn stamp(kind: Kind, object: &mut Value) {
     if let Some(fields) = object.as_object_mut() {
         fields
@@ -175,12 +174,12 @@ pub(crate) fn stamp(kind: Kind, object: &mut Value) {
     }
 }
 
-/// `pod/front`, `deployment.apps/front`: how verbs name an object.
+/// Formats an object's name for output: `pod/front`, `deployment.apps/front`.
 pub(crate) fn display(kind: Kind, name: &str) -> String {
     format!("{}/{name}", qualified(kind))
 }
 
-/// `pod`, `deployment.apps`.
+/// Formats a kind with its group: `pod`, `deployment.apps`.
 pub(crate) fn qualified(kind: Kind) -> String {
     let info = kind.info();
     if info.group.is_empty() {
@@ -190,12 +189,12 @@ pub(crate) fn qualified(kind: Kind) -> String {
     }
 }
 
-/// As [`display`], for an object.
+/// Like [`display`], but reads the name from `object`.
 pub(crate) fn display_object(kind: Kind, object: &Value) -> String {
     display(kind, json::name(object))
 }
 
-/// Says that nothing was found, as kubectl does.
+/// kubectl's message for an empty result.
 pub(crate) fn nothing_found(cluster: &Cluster, targets: &[Target], all_namespaces: bool) -> String {
     let namespaced = targets
         .iter()
@@ -240,13 +239,13 @@ mod tests {
             ),
             (
                 "pod/a b",
-                "\"b\" is not TYPE/NAME; all words need a slash if one has it",
+                "\"b\" is not TYPE/NAME; if one argument has a slash, all must have one",
             ),
             (
                 "pod/",
-                "\"pod/\" is not TYPE/NAME; all words need a slash if one has it",
+                "\"pod/\" is not TYPE/NAME; if one argument has a slash, all must have one",
             ),
-            ("all a", "`all` and names do not go together"),
+            ("all a", "names cannot be combined with `all`"),
         ];
         for (words, expected) in cases {
             assert_eq!(shown(words), expected, "{words}");

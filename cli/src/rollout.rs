@@ -1,4 +1,4 @@
-//! `skiff rollout …`: following and steering how a Deployment, a StatefulSet or a DaemonSet changes.
+//! `skiff rollout`: watches and controls the rollout of a Deployment, StatefulSet or DaemonSet.
 
 pub(crate) mod blocking;
 mod history;
@@ -16,13 +16,13 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{age, json, print, resource};
 
-/// How often a rollout is looked at: often enough to read as live, seldom enough to cost nothing.
+/// Interval between polls of a rollout: short enough to look live, long enough to be cheap.
 pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// kubectl's name for these changes.
+/// The field manager name of `kubectl rollout`.
 const MANAGER: &str = "kubectl-rollout";
 
-/// Runs the verb.
+/// Runs a `skiff rollout` subcommand.
 pub(crate) async fn run(cluster: &Cluster, args: &Rollout) -> Result<(), CliError> {
     match args {
         Rollout::Status(args) => status::run(cluster, args).await,
@@ -50,7 +50,7 @@ impl Turn {
         }
     }
 
-    /// The patch for a Deployment, or why there is nothing to do.
+    /// The patch for this action, or the reason why it does not apply to the workload.
     fn patch(self, deployment: &Value) -> Result<Value, &'static str> {
         let paused = json::flag(deployment, "/spec/paused");
         match self {
@@ -92,7 +92,7 @@ async fn change(cluster: &Cluster, words: &[String], turn: Turn) -> Result<(), C
     Ok(())
 }
 
-/// The workloads that are named; other kinds have no rollouts here.
+/// The keys of the named workloads. Fails for kinds that have no rollouts.
 fn workloads(cluster: &Cluster, words: &[String]) -> Result<Vec<Key>, CliError> {
     let mut keys = Vec::new();
     for target in resource::parse_named(words)? {
@@ -102,7 +102,7 @@ fn workloads(cluster: &Cluster, words: &[String]) -> Result<Vec<Key>, CliError> 
         ) {
             let plural = target.kind.info().plural;
             return Err(CliError::Usage(format!(
-                "{plural} have no rollouts; name a deployment: deployment/NAME"
+                "{plural} have no rollouts; specify a deployment, statefulset or daemonset"
             )));
         }
         keys.extend(

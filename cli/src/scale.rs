@@ -1,4 +1,4 @@
-//! `skiff scale`: sets how many replicas a workload has, through the scale subresource.
+//! `skiff scale`: sets a workload's replica count through the scale subresource.
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Subresource};
@@ -10,7 +10,7 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, resource};
 
-/// Runs the verb.
+/// Runs `skiff scale`.
 pub(crate) async fn run(cluster: &Cluster, args: &ScaleArgs) -> Result<(), CliError> {
     for target in resource::parse_named(&args.resources)? {
         if !target.kind.info().has(Subresource::Scale) {
@@ -42,7 +42,7 @@ async fn scale(cluster: &Cluster, key: &Key, args: &ScaleArgs) -> Result<(), Cli
             "Expected replicas to be {expected}, was {found}; nothing was changed"
         )));
     }
-    // The revision that was read guards the write.
+    // The write carries the resourceVersion that was read, so a concurrent change causes a conflict.
     if let Some(spec) = json::map_at(&mut current, "spec") {
         spec.insert("replicas".into(), args.replicas.into());
     }

@@ -1,4 +1,4 @@
-//! `skiff server`: a server on this machine, until it is stopped.
+//! `skiff server`: runs a control plane server on this machine.
 
 use std::path::Path;
 
@@ -11,12 +11,12 @@ use crate::cluster::quote;
 use crate::error::CliError;
 use crate::{gateway, print, process, ranges};
 
-/// Runs until it is stopped.
+/// Runs the server until a stop signal arrives.
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     process::start_log(&args.log, "info");
     let name = args.name.clone().unwrap_or_else(AgentConfig::default_name);
     let gateway = args.gateway.config(&name);
-    // Who joins a cluster takes its addresses.
+    // A joining server uses the cluster's existing IP ranges.
     let taken = match args.join.is_empty() {
         true => ranges::taken(&args.data_dir, None).await,
         false => Vec::new(),
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// What a server that has started prints. Scripts wait for the first line.
+/// The startup banner. Scripts wait for its first line, so do not change that line.
 fn greeting(server: &Server) -> String {
     let absolute = |path: &Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
@@ -71,8 +71,8 @@ fn greeting(server: &Server) -> String {
         false => "",
     };
     format!(
-        "The API is at {}\n  token of agents:  {}\n  token of servers: {}\n{created}\
-         To use skiff and kubectl on this machine:\n  export KUBECONFIG={}\n",
+        "The API is at {}\n  agent join token:  {}\n  server join token: {}\n{created}To use skiff and \
+             kubectl on this machine:\n  export KUBECONFIG={}\n",
         server.advertised_url,
         absolute(&server.agent_token),
         absolute(&server.server_token),

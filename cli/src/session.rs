@@ -1,4 +1,4 @@
-//! The verbs that connect to a pod, and the WebSocket that they share.
+//! The commands that connect to a pod, and their shared WebSocket code.
 
 pub(crate) mod copy;
 pub(crate) mod debug;
@@ -23,7 +23,7 @@ pub(crate) use self::pick::best as best_pod;
 use crate::error::CliError;
 use crate::print;
 
-/// Pieces of input that wait for the server.
+/// Maximum number of input chunks queued for the server.
 const QUEUE: usize = 4;
 
 /// A container of a pod.
@@ -70,10 +70,10 @@ async fn connect(client: &Client, request: &Request) -> Result<Connection, CliEr
     Ok(Side::Client.open(client.websocket(request, V5, &websocket::key()).await?))
 }
 
-/// Carries the streams of a process until it ends. Its output goes to `out`, or else to our own.
+/// Relays the streams of a remote process until it exits. Its stdout goes to `out` if given, otherwise to our stdout.
 ///
 /// # Errors
-/// [`CliError::Exited`] for an exit code other than 0.
+/// [`CliError::Exited`] for a non-zero exit code.
 async fn carry(
     mut server: Connection,
     input: Option<Box<dyn Read + Send>>,
@@ -91,7 +91,7 @@ async fn carry(
         };
         while let Some(piece) = pieces.recv().await {
             let piece = piece.map_err(|why| failed("cannot read the input", why))?;
-            // The other direction reports a broken connection.
+            // Ignore send errors: the receiving side reports a broken connection.
             drop(
                 server
                     .to
@@ -128,12 +128,12 @@ async fn carry(
     }
 }
 
-/// Reads on a thread outside the runtime: the runtime's end would wait for a read from a terminal.
+/// Reads `from` on a plain thread. A read from a terminal on a runtime thread would block the runtime's shutdown.
 fn read_apart(mut from: Box<dyn Read + Send>) -> mpsc::Receiver<io::Result<Input>> {
     let (to, pieces) = mpsc::channel(QUEUE);
     std::thread::spawn(move || {
         loop {
-            // The channel's number takes one byte of the server's piece.
+            // Leave one byte of the message for the channel number.
             let mut piece = vec![0; PIECE_MAX - 1];
             match from.read(&mut piece) {
                 Ok(length @ 1..) => piece.truncate(length),

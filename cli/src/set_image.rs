@@ -1,4 +1,4 @@
-//! `skiff set image`: other images for the containers of workloads.
+//! `skiff set image`: updates the container images of workloads.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, resource};
 
-/// Runs the verb.
+/// Runs `skiff set image`.
 pub(crate) async fn run(cluster: &Cluster, args: &SetCommand) -> Result<(), CliError> {
     let SetCommand::Image { items } = args;
     let (images, resources): (Vec<&String>, Vec<&String>) =
@@ -26,7 +26,9 @@ pub(crate) async fn run(cluster: &Cluster, args: &SetCommand) -> Result<(), CliE
             .iter()
             .any(|i| i.container.is_empty() || i.image.is_empty())
     {
-        return Err(CliError::Usage("name the images: CONTAINER=IMAGE".into()));
+        return Err(CliError::Usage(
+            "specify the images as CONTAINER=IMAGE".into(),
+        ));
     }
     let resources: Vec<String> = resources.into_iter().cloned().collect();
     for target in resource::parse_named(&resources)? {
@@ -54,7 +56,7 @@ struct Image<'a> {
     image: &'a str,
 }
 
-/// Where a kind keeps its pod spec.
+/// The JSON pointer to a kind's pod spec.
 fn pod_spec(kind: Kind) -> Result<&'static str, CliError> {
     match kind {
         Kind::Pod => Ok("/spec"),
@@ -72,7 +74,7 @@ fn pod_spec(kind: Kind) -> Result<&'static str, CliError> {
     }
 }
 
-/// The strategic merge patch; `None` if the object has these images already.
+/// The strategic merge patch that sets the images; `None` if they are already set.
 fn patch(object: &Value, pod_spec: &str, images: &[Image]) -> Result<Option<Value>, CliError> {
     let mut spec = json!({});
     let mut known = BTreeSet::new();
@@ -102,7 +104,7 @@ fn patch(object: &Value, pod_spec: &str, images: &[Image]) -> Result<Option<Valu
     {
         let names: Vec<&str> = known.into_iter().collect();
         return Err(CliError::Usage(format!(
-            "unable to find container named {:?}; there are: {}",
+            "unable to find container named {:?}; available containers: {}",
             image.container,
             names.join(", ")
         )));
@@ -160,7 +162,7 @@ mod tests {
         let error = patch(&object, "/spec/template/spec", &unknown).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "unable to find container named \"c\"; there are: a, b, i"
+            "unable to find container named \"c\"; available containers: a, b, i"
         );
     }
 }

@@ -1,5 +1,5 @@
-//! `skiff sim`: the whole cluster in one thread and in virtual time, from one seed. Finds out
-//! whether the servers and agents of this very binary keep their promises.
+//! `skiff sim`: simulates a whole cluster from a seed, in one thread and in virtual time. Checks that this binary's
+//! server and agent code upholds the invariants.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,14 +12,14 @@ use crate::args::SimArgs;
 use crate::error::CliError;
 use crate::print;
 
-/// Simulates, and shows what came of it. A violated invariant is exit code 2.
+/// Runs the simulation and prints the result. Exits with 2 if an invariant is violated.
 pub(crate) async fn run(args: SimArgs) -> Result<(), CliError> {
     let work = tokio::task::spawn_blocking(move || match args.seeds.clone() {
         Some(seeds) => many(&args, &seeds),
         None => one(&args),
     });
     let ended = work.await;
-    ended.map_err(|_| CliError::Failed("the simulation broke off".into()))?
+    ended.map_err(|_| CliError::Failed("the simulation crashed".into()))?
 }
 
 fn options(args: &SimArgs, seed: u64) -> Options {
@@ -45,7 +45,7 @@ fn one(args: &SimArgs) -> Result<(), CliError> {
     verdict(report.violation.is_some().then_some(report.options.seed))
 }
 
-/// Each processor takes the next seed until there are none or one has failed.
+/// Runs the seeds on all CPUs until all are done or one fails.
 fn many(args: &SimArgs, seeds: &std::ops::Range<u64>) -> Result<(), CliError> {
     let (next, failed) = (AtomicU64::new(seeds.start), AtomicBool::new(false));
     let (done, found) = (AtomicU64::new(0), Mutex::new(None));
@@ -79,7 +79,7 @@ fn many(args: &SimArgs, seeds: &std::ops::Range<u64>) -> Result<(), CliError> {
     verdict(found.map(|report| report.options.seed))
 }
 
-/// The failure of the lowest seed, so that two runs show the same.
+/// Keeps the failure with the lowest seed, so that repeated runs report the same one.
 fn keep_first(found: &Mutex<Option<Report>>, report: Report) {
     let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
     let first = found

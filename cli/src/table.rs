@@ -1,4 +1,4 @@
-//! Tables: columns as wide as their widest cell, three spaces between, as kubectl prints them.
+//! Formats tables like kubectl: each column as wide as its widest cell, with three spaces between columns.
 
 use serde_json::Value;
 
@@ -7,35 +7,35 @@ use crate::json;
 /// Spaces between two columns.
 const GAP: usize = 3;
 
-/// Which columns of a server's table are shown.
+/// Which columns of a server-side table to show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Columns {
-    /// Those of priority 0.
+    /// Only columns with priority 0.
     Usual,
-    /// All.
+    /// All columns (`-o wide`).
     Wide,
 }
 
-/// Rows of cells under headings.
+/// A table of headings and rows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Table {
     headings: Vec<String>,
     rows: Vec<Vec<String>>,
 }
 
-/// What is added to the columns that the server sends.
+/// Additions to a server-side table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extra<'a> {
-    /// A first column with the namespace.
+    /// Whether to add a NAMESPACE column at the start.
     pub namespace: bool,
-    /// What stands before each name: `deployment.apps/`.
+    /// Prefix for each name, such as `deployment.apps/`.
     pub prefix: &'a str,
-    /// A last column with the labels.
+    /// Whether to add a LABELS column at the end.
     pub labels: bool,
 }
 
 impl Table {
-    /// A table with these headings.
+    /// Creates an empty table with the given headings.
     pub(crate) fn new(headings: &[&str]) -> Self {
         Self {
             headings: headings.iter().map(|text| (*text).to_owned()).collect(),
@@ -48,12 +48,12 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// Whether it has no row.
+    /// Whether the table has no rows.
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// Reads a `meta.k8s.io/v1 Table`.
+    /// Converts a `meta.k8s.io/v1` `Table` from the server.
     pub(crate) fn from_server(table: &Value, columns: Columns, extra: &Extra) -> Self {
         let definitions = json::items(table, "/columnDefinitions");
         let shown: Vec<bool> = definitions
@@ -107,13 +107,13 @@ impl Table {
         }
     }
 
-    /// The text, each line with its end.
+    /// Renders the table; every line ends with a newline.
     pub(crate) fn text(&self, with_headings: bool) -> String {
         self.text_at_least(with_headings, &mut Vec::new())
     }
 
-    /// The text with columns at least as wide as `widths`, which grow to what was needed: so the
-    /// rows of a watch stand under each other.
+    /// Renders the table with columns at least as wide as `widths`, and updates `widths`. This keeps the rows of a
+    /// watch aligned.
     pub(crate) fn text_at_least(&self, with_headings: bool, widths: &mut Vec<usize>) -> String {
         let headings = with_headings.then_some(&self.headings);
         let lines: Vec<&Vec<String>> = headings.into_iter().chain(&self.rows).collect();
@@ -134,14 +134,14 @@ impl Table {
                 text.push_str(cell);
                 padding = width - cell.chars().count() + GAP;
             }
-            // kubectl pads the last column too, when it is not the widest; scripts rely on neither.
+            // Unlike kubectl, do not pad the last column; scripts do not depend on that.
             text.push('\n');
         }
         text
     }
 }
 
-/// A cell's text on one line.
+/// Formats a cell, keeping only the first line of a string.
 fn cell(value: &Value) -> String {
     match value.as_str() {
         Some(text) => text.lines().next().unwrap_or_default().to_owned(),
@@ -150,7 +150,7 @@ fn cell(value: &Value) -> String {
     }
 }
 
-/// `app=web,tier=front`, or `none` if there are no labels.
+/// Formats labels as `app=web,tier=front`, or returns the `none` argument if there are no labels.
 pub(crate) fn labels(object: &Value, none: &str) -> String {
     let pairs: Vec<String> = json::entries(object, "/metadata/labels")
         .map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()))

@@ -1,5 +1,5 @@
-//! `skiff token`: the tokens with which agents and servers join. They are Secrets, which the servers
-//! make, since only these know the CA; listing and revoking needs no more than the API.
+//! `skiff token`: manages join tokens for agents and servers. Tokens are stored as Secrets. A server must create them,
+//! because they depend on the CA; listing and revoking use the plain API.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,14 +14,14 @@ use crate::error::CliError;
 use crate::table::Table;
 use crate::{age, json, print};
 
-/// Where tokens are.
+/// The namespace of token Secrets.
 const NAMESPACE: &str = "kube-system";
-/// What their names begin with.
+/// The name prefix of token Secrets.
 const PREFIX: &str = "bootstrap-token-";
-/// The type of their Secrets.
+/// The `type` of token Secrets.
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 
-/// Runs one of the verbs.
+/// Runs a `skiff token` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: TokenCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     match verb {
@@ -31,20 +31,19 @@ pub(crate) async fn run(connection: &Connection, verb: TokenCommand) -> Result<(
     }
 }
 
-/// Prints the token alone to standard output, so that it can be written to a file.
+/// Creates a token. Only the token goes to standard output, so that it can be redirected to a file.
 async fn create(cluster: &Cluster, args: &CreateTokenArgs) -> Result<(), CliError> {
     let usage = if args.for_server { "server" } else { "agent" };
     let wanted = json!({"usage": usage, "ttlSeconds": args.ttl.as_secs(),
         "description": args.description});
     let made = post(cluster, "/skiff/v1/cluster/token", &wanted).await?;
     let expires = match json::text(&made, "/expires") {
-        "" => "It has no end; `skiff token revoke` makes one.".to_owned(),
-        expires => format!("It is good until {expires}."),
+        "" => "The token never expires; revoke it with `skiff token revoke`.".to_owned(),
+        expires => format!("The token is valid until {expires}."),
     };
     print::line(json::text(&made, "/token"))?;
     print::note(&format!(
-        "{expires} Put it into a file on the new machine, and start skiff {usage} there with \
-         --token-file FILE."
+        "{expires} Save it to a file on the new machine, and start skiff {usage} there with --token-file FILE."
     ));
     Ok(())
 }
@@ -57,7 +56,7 @@ async fn list(cluster: &Cluster) -> Result<(), CliError> {
         .await?;
     let table = table(&secrets.items, age::now());
     if table.is_empty() {
-        print::note("There are no tokens");
+        print::note("No join tokens found");
         return Ok(());
     }
     print::text(&table.text(true))
@@ -96,7 +95,7 @@ fn table(secrets: &[Value], now: Millis) -> Table {
     table
 }
 
-/// A field of a Secret, or the empty text.
+/// A decoded data field of a Secret; empty if it is missing.
 fn data(secret: &Value, name: &str) -> String {
     let bytes = STANDARD.decode(json::text(secret, &format!("/data/{name}")));
     String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default()
@@ -104,7 +103,7 @@ fn data(secret: &Value, name: &str) -> String {
 
 async fn revoke(cluster: &Cluster, args: &RevokeTokenArgs) -> Result<(), CliError> {
     for id in &args.ids {
-        // Of a whole token the first part is its id, and the rest is nobody's business.
+        // If given a full token, use only its ID, so that the secret part is never sent or printed.
         let id = id.split('.').next().unwrap_or_default();
         let id = id.strip_prefix(PREFIX).unwrap_or(id);
         let key = Key::new(Kind::Secret, NAMESPACE, &format!("{PREFIX}{id}"));

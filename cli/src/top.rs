@@ -1,4 +1,4 @@
-//! `skiff top`: the CPU and memory that pods or nodes use.
+//! `skiff top`: shows the CPU and memory usage of pods or nodes.
 
 use std::cmp::Reverse;
 use std::slice;
@@ -15,13 +15,13 @@ use crate::error::CliError;
 use crate::table::Table;
 use crate::{json, print, resource};
 
-/// Millicores and bytes.
+/// CPU in millicores and memory in bytes.
 type Amounts = (i64, i64);
 
-/// Headings, and rows with the amounts that they are sorted by.
+/// The table headings, and each row with the usage by which it is sorted.
 type Rows = (Vec<&'static str>, Vec<(Amounts, Vec<String>)>);
 
-/// Runs the verb.
+/// Runs `skiff top`.
 pub(crate) async fn run(cluster: &Cluster, args: &TopArgs) -> Result<(), CliError> {
     let metrics = format!("/apis/{GROUP}/{VERSION}");
     let (headings, mut rows) = match resource::kind(&args.kind)? {
@@ -30,7 +30,11 @@ pub(crate) async fn run(cluster: &Cluster, args: &TopArgs) -> Result<(), CliErro
             &fetch(cluster, args, Kind::Node, "/api/v1").await?,
             &fetch(cluster, args, Kind::Node, &metrics).await?,
         ),
-        _ => return Err(CliError::Usage("only pods and nodes are measured".into())),
+        _ => {
+            return Err(CliError::Usage(
+                "metrics are available only for pods and nodes".into(),
+            ));
+        }
     };
     if rows.is_empty() {
         print::note("No metrics found");
@@ -48,7 +52,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &TopArgs) -> Result<(), CliErro
     print::text(&table.text(!args.no_headers))
 }
 
-/// The chosen objects, as the API group at `root` shows them.
+/// Fetches the selected objects from the API group at `root`.
 async fn fetch(
     cluster: &Cluster,
     args: &TopArgs,

@@ -1,5 +1,5 @@
-//! `skiff user`: people and programs with certificates. The servers sign them; each has a record in `kube-system`,
-//! so listing and revoking needs no more than the API.
+//! `skiff user`: manages users with client certificates. A server signs each certificate and records it in
+//! `kube-system`, so listing and revoking use the plain API.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::{json, print};
 
 const NAMESPACE: &str = "kube-system";
 
-/// Runs one of the verbs.
+/// Runs a `skiff user` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: UserCommand) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     match verb {
@@ -27,7 +27,7 @@ pub(crate) async fn run(connection: &Connection, verb: UserCommand) -> Result<()
     }
 }
 
-/// Prints the kubeconfig alone to standard output, so that it can be written to a file.
+/// Creates a user certificate. Only the kubeconfig goes to standard output, so that it can be redirected to a file.
 async fn add(
     cluster: &Cluster,
     name: &str,
@@ -40,7 +40,7 @@ async fn add(
     let made = post(cluster, "/skiff/v1/users", &wanted).await?;
     let mut kubeconfig = json::text(&made, "/kubeconfig").to_owned();
     if cluster.namespace_named {
-        // Done here, so that it also works with older servers. JSON quotes a name as YAML reads it.
+        // The client adds the namespace, so that this works with older servers too. A JSON string is also valid YAML.
         let context = format!(
             "\n  context:\n    namespace: {}\n",
             json!(cluster.namespace)
@@ -49,8 +49,8 @@ async fn add(
     }
     print::text(&kubeconfig)?;
     print::note(&format!(
-        "It is good until {}. A binding gives rights, for example:\n  \
-         kubectl create rolebinding {name} --user {name} --clusterrole edit --namespace {}",
+        "The certificate is valid until {}. Grant permissions with a role binding, for example:\n  \
+             kubectl create rolebinding {name} --user {name} --clusterrole edit --namespace {}",
         json::text(&made, "/expires"),
         cluster.namespace
     ));
@@ -73,7 +73,7 @@ fn user(record: &Value) -> &str {
     json::text(record, "/data/user")
 }
 
-/// The last part of a record's name.
+/// The certificate ID, which is the last part of the record's name.
 fn id(record: &Value) -> &str {
     json::name(record).rsplit('-').next().unwrap_or_default()
 }
@@ -92,13 +92,13 @@ async fn list(cluster: &Cluster) -> Result<(), CliError> {
         );
     }
     if table.is_empty() {
-        print::note("There are no users");
+        print::note("No users found");
         return Ok(());
     }
     print::text(&table.text(true))
 }
 
-/// A name that is unknown keeps no other from being revoked.
+/// Revokes certificates by user name or ID. An unknown name is reported after the others are revoked.
 async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
     let records = records(cluster).await?;
     let is_of = |record: &Value, name: &str| user(record) == name || id(record) == name;
@@ -122,7 +122,7 @@ async fn revoke(cluster: &Cluster, names: &[String]) -> Result<(), CliError> {
         .find(|name| !records.iter().any(|record| is_of(record, name)))
     {
         Some(name) => Err(CliError::Failed(format!(
-            "there is no user {name:?}; `skiff user list` shows who can be revoked"
+            "user {name:?} not found; see `skiff user list`"
         ))),
         None => Ok(()),
     }

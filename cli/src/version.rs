@@ -1,4 +1,4 @@
-//! `skiff version`: of this program and of the server.
+//! `skiff version`: prints the client and server versions.
 
 use serde_json::{Value, json};
 use skiff_client::Request;
@@ -8,10 +8,10 @@ use crate::error::CliError;
 use crate::get::pretty_json;
 use crate::{connect, json, print};
 
-/// This program's version, as Kubernetes writes versions.
+/// The client version, with Kubernetes' `v` prefix.
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"));
 
-/// Runs the verb. Without a server it still says the program's version, and fails.
+/// Runs `skiff version`. If the server is unreachable, prints the client version and then fails.
 pub(crate) async fn run(connection: &Connection, args: &VersionArgs) -> Result<(), CliError> {
     let server = if args.client {
         Ok(None)

@@ -1,5 +1,5 @@
-//! `skiff volume`: reserves a copy, has a server fill it, and only then switches the claim to it.
-//! A command that fails or is interrupted leaves the claim's data as it was.
+//! `skiff volume`: backs up, restores and moves volume data. It reserves a copy, has a server fill it, and only then
+//! switches the claim to it. A failed or interrupted command leaves the claim's data unchanged.
 
 mod data;
 mod list;
@@ -19,7 +19,7 @@ use crate::error::CliError;
 use crate::{age, print};
 use data::Copied;
 
-/// Runs one of the verbs.
+/// Runs a `skiff volume` subcommand.
 pub(crate) async fn run(connection: &Connection, verb: VolumeCommand) -> Result<(), CliError> {
     let cluster = &connect::connect(connection)?;
     match verb {
@@ -50,7 +50,7 @@ pub(crate) async fn run(connection: &Connection, verb: VolumeCommand) -> Result<
 struct Claim<'a> {
     client: &'a Client,
     key: Key,
-    /// Null if the claim is not bound.
+    /// The bound PersistentVolume; null if the claim is not bound.
     volume: Value,
 }
 
@@ -118,7 +118,7 @@ impl<'a> Claim<'a> {
             ));
         } else {
             let size = volume::used(&self.volume).map(i64::unsigned_abs);
-            // An interrupted download removes its file.
+            // On a signal, dropping the download removes its temporary file.
             tokio::select! {
                 done = data::download(self.client, &from, to.as_ref(), size) => done?,
                 Ok(()) = crate::process::until_stopped() => return Err(CliError::Failed("interrupted".into())),
@@ -132,7 +132,7 @@ impl<'a> Claim<'a> {
         }
         self.warn_of_leftovers().await;
         print::note(
-            "Files are copied one by one. Of a running database, only a dump is sure to be usable.",
+            "Files are copied one by one, so the backup of a running database may be inconsistent; use a dump instead.",
         );
         match every {
             Some(every) => self.schedule(Some((to, every))).await,
@@ -140,7 +140,8 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Names the claim's incomplete copies. The backup is done, so a failure to list them is no error.
+    /// Warns about the claim's incomplete copies. The backup has already succeeded, so a failure to list them is
+    /// ignored.
     async fn warn_of_leftovers(&self) {
         let all = skiff_client::ListOptions::default();
         let volumes = self
@@ -167,8 +168,8 @@ impl<'a> Claim<'a> {
         let annotations = json!({BACKUP_TO: to, BACKUP_EVERY: every});
         self.annotate(self.volume_name()?, annotations).await?;
         print::line(&every.map_or_else(
-            || "No more backups are scheduled".into(),
-            |every| format!("The cluster repeats that every {every}"),
+            || "The backup schedule is removed".into(),
+            |every| format!("The backup will repeat every {every}"),
         ))
     }
 
@@ -179,7 +180,7 @@ impl<'a> Claim<'a> {
             .unwrap_or(annotation(&self.volume, LAST_BACKUP));
         if from.is_empty() {
             return Err(CliError::Failed(format!(
-                "no backup of {name} is known; name one with --from"
+                "no backup of {name} is recorded; specify one with --from"
             )));
         }
         let source: Value = match from.strip_prefix("pv/") {
@@ -199,7 +200,7 @@ impl<'a> Claim<'a> {
         } else {
             annotation(&source, TAKEN)
         } {
-            "" => "does not say how old it is".into(),
+            "" => "has no timestamp".into(),
             taken => format!("is {} old ({taken})", age::since(taken, age::now())),
         };
         let node = volume::node(&filled).unwrap_or_default();
@@ -216,12 +217,12 @@ impl<'a> Claim<'a> {
         }
         if annotation(&self.volume, BACKUP_TO).strip_prefix("node/") == Some(node) {
             print::warning(
-                "scheduled backups go to this same node and will fail; schedule them anew",
+                "scheduled backups target this same node and will fail; schedule them to another destination",
             );
         }
         volume::node(&self.volume).map_or(Ok(()), |old| {
             print::line(&format!(
-                "The former data on node {old} is kept until you run `skiff delete pv {copy}`"
+                "The previous data on node {old} is kept until you run `skiff delete pv {copy}`"
             ))
         })
     }
@@ -235,18 +236,19 @@ impl<'a> Claim<'a> {
         self.step(Step::Discard(copy)).await.map(drop)
     }
 
-    /// Gives the claim a copy's data. After a failure the copy is kept: the step may have been taken.
+    /// Switches the claim to the data of `copy`. On failure the copy is kept, because the switch may have happened
+    /// anyway.
     async fn switch(&self, copy: &str) -> Result<(), CliError> {
         let switched = self.step(Step::Switch(copy.into())).await;
         if switched.is_err() {
             print::warning(&format!(
-                "the copy stays until you run `skiff delete pv {copy}`"
+                "the copy is kept until you run `skiff delete pv {copy}`"
             ));
         }
         switched.map(drop)
     }
 
-    /// Fills a new copy. Returns its name, and what the archive says.
+    /// Reserves a new copy and fills it from `from`. Returns its name and the archive's metadata.
     async fn copy(
         &self,
         from: &str,
@@ -267,18 +269,18 @@ impl<'a> Claim<'a> {
                 .is_err()
         {
             print::warning(&format!(
-                "the incomplete copy pv/{copy} stays until you delete it"
+                "the incomplete copy pv/{copy} is kept until you delete it"
             ));
         }
         Ok((copy, copied?))
     }
 
-    /// Keeps a copy from expiring while it is written.
+    /// Periodically renews a copy's timestamp, so that it does not expire while it is being written.
     async fn renew(&self, copy: &str) -> std::convert::Infallible {
         loop {
             tokio::time::sleep(volume::RENEW_COPY_EVERY).await;
             let now = json!({(volume::COPYING_AT): age::now().rfc3339()});
-            // The next renewal is the retry.
+            // Ignore a failure; the next renewal retries.
             drop(self.annotate(copy, now).await);
         }
     }
@@ -295,7 +297,7 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// A sentence about the volumes whose data is on a node; none if there are none, or the user may not know.
+/// A warning about the volumes stored on `node`. `None` if there are none or the user cannot list them.
 pub(crate) async fn kept_on(cluster: &Cluster, node: &str) -> Option<String> {
     let all = skiff_client::ListOptions::default();
     let volumes = cluster

@@ -1,4 +1,4 @@
-//! `skiff wait`: until a condition holds, a field has a value, or objects are gone.
+//! `skiff wait`: waits until a condition holds, a field has a value, or objects are deleted.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
@@ -12,14 +12,14 @@ use crate::resource::{self, Filter};
 use crate::{json, print};
 use skiff_api::jsonpath::{self, Path};
 
-/// What is waited for.
+/// The parsed value of `--for`.
 #[derive(Clone, Debug, PartialEq)]
 enum Fact {
-    /// The object is gone.
+    /// The object is deleted.
     Deleted,
-    /// A condition has this status; compared without case.
+    /// A status condition has this status. Name and status are compared case-insensitively.
     Condition { name: String, status: String },
-    /// A field has this value, or exists.
+    /// A field has this value, or merely exists if `value` is `None`.
     Field { path: Path, value: Option<String> },
 }
 
@@ -36,7 +36,7 @@ impl Fact {
             });
         }
         if let Some(path) = text.strip_prefix("jsonpath=") {
-            // The value comes behind the closing brace; an equals sign may stand in a filter.
+            // The value follows the last closing brace, because the path's filters can contain `=`.
             let end = path
                 .rfind('}')
                 .map_or_else(|| path.find('=').unwrap_or(path.len()), |at| at + 1);
@@ -84,7 +84,7 @@ impl Fact {
     }
 }
 
-/// Runs the verb.
+/// Runs `skiff wait`.
 pub(crate) async fn run(cluster: &Cluster, args: &WaitArgs) -> Result<(), CliError> {
     let fact = Fact::parse(&args.fact)?;
     let deadline = Instant::now() + args.timeout;
@@ -102,7 +102,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &WaitArgs) -> Result<(), CliErr
             }
             if object.is_none() {
                 return Err(CliError::Usage(format!(
-                    "{name} is gone, so the wait is in vain"
+                    "{name} was deleted before the condition was met"
                 )));
             }
             if Instant::now() >= deadline {
@@ -121,7 +121,7 @@ async fn selected(cluster: &Cluster, args: &WaitArgs, fact: &Fact) -> Result<Vec
     for target in &targets {
         if target.names.is_empty() {
             if args.selection.selector.is_none() && !args.all {
-                let message = "name the objects, or use --selector or --all".into();
+                let message = "specify object names, --selector or --all".into();
                 return Err(CliError::Usage(message));
             }
             let labels = args.selection.selector.as_deref();
@@ -140,7 +140,7 @@ async fn selected(cluster: &Cluster, args: &WaitArgs, fact: &Fact) -> Result<Vec
     Ok(keys)
 }
 
-/// A named object must exist, unless it is waited for that it does not.
+/// The key of a named object. Fails if the object does not exist, unless waiting for its deletion.
 async fn existing(cluster: &Cluster, kind: Kind, name: &str, fact: &Fact) -> Result<Key, CliError> {
     let key = Key::new(kind, &cluster.namespace, name);
     if *fact != Fact::Deleted {

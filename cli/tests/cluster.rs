@@ -28,11 +28,14 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
     good(&ask(&old, &["apply", "-f", &manifest]));
     let told = good(&ask(&old, &["cluster", "backup", &file, "--with-keys"]));
     assert!(told.starts_with("Backed up revision "), "{told}");
-    assert!(told.contains("whoever has it can be anybody"), "{told}");
+    assert!(
+        told.contains("anyone with this file has full admin access"),
+        "{told}"
+    );
     let mode = fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let without = ask(&old, &["cluster", "backup", "-"]);
-    assert!(text(&without.stderr).contains("It is encrypted"));
+    assert!(text(&without.stderr).contains("The backup is encrypted"));
     fs::write(&bare, &without.stdout).unwrap();
     drop(server);
 
@@ -51,7 +54,7 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
         &file,
     ];
     let told = good(&run(&with));
-    assert!(told.contains("The CA is the old one"), "{told}");
+    assert!(told.contains("The CA is unchanged"), "{told}");
     assert!(bad(&restore(&file)).contains("is not empty"));
 
     let server = Server::start(&new);
@@ -72,13 +75,13 @@ fn a_cluster_is_backed_up_restored_and_goes_on() {
 fn a_server_is_examined_only_when_it_is_stopped() {
     let all = tempfile::tempdir().unwrap();
     let dir = all.path().join("old");
-    assert!(bad(&recover(&dir, &[])).contains("holds no raft log"));
+    assert!(bad(&recover(&dir, &[])).contains("holds no Raft log"));
     let server = Server::start(&dir);
     assert!(bad(&recover(&dir, &[])).contains("stop it first"));
     drop(server);
     let told = good(&recover(&dir, &["--yes"]));
     assert!(
-        told.contains("is the only member of its group already"),
+        told.contains("is already the only member of its cluster"),
         "{told}"
     );
     let report = good(&recover(&dir, &["--report"]));
@@ -86,7 +89,7 @@ fn a_server_is_examined_only_when_it_is_stopped() {
     let file = all.path().join("report");
     fs::write(&file, report).unwrap();
     let twice = recover(&dir, &["--survivor", file.to_str().unwrap()]);
-    assert!(bad(&twice).contains("member 1 is named twice"));
+    assert!(bad(&twice).contains("member 1 is specified twice"));
 }
 
 #[test]

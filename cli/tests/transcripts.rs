@@ -137,7 +137,7 @@ fn apply_says_where_a_manifest_is_wrong() {
     assert_data_eq!(
         outputs.concat(),
         str![[r#"
-! error: -:6:3: spec: key "replicas" stands twice in one mapping
+! error: -:6:3: spec: duplicate key "replicas" in mapping
 ? 1
 ! error: -:1: apiVersion is missing; every object needs apiVersion and kind
 ? 1
@@ -186,11 +186,11 @@ fn apply_waits_and_names_the_pod_in_the_way() {
         shown(&slow) + &shown(&failed),
         str![[r#"
 deployment.apps/web unchanged
-! Warning: resource deployment.apps/web is missing the kubectl.kubernetes.io/last-applied-configuration annotation which apply needs; apply sets it
+! Warning: resource deployment.apps/web is missing the kubectl.kubernetes.io/last-applied-configuration annotation that apply requires; it will be added
 ! error: deployment.apps/web is not ready after 0s: Waiting for deployment "web" rollout to finish: 0 of 2 updated replicas are available...; pod "web-1": container "c": ImagePullBackOff: Back-off pulling image "web:1"
 ? 3
 deployment.apps/web unchanged
-! Warning: resource deployment.apps/web is missing the kubectl.kubernetes.io/last-applied-configuration annotation which apply needs; apply sets it
+! Warning: resource deployment.apps/web is missing the kubectl.kubernetes.io/last-applied-configuration annotation that apply requires; it will be added
 ! error: deployment "web" exceeded its progress deadline; pod "web-1": container "c": ImagePullBackOff: Back-off pulling image "web:1"
 ? 2
 
@@ -355,7 +355,7 @@ $ delete pod gone
 ! Error from server (NotFound): pods "gone" not found
 ? 1
 $ delete pods
-! error: resource(s) were provided, but no name was specified; name them, or use --selector or --all
+! error: resource(s) were provided, but no name was specified; give names, or use --selector or --all
 ? 1
 $ cordon n1
 node/n1 cordoned
@@ -430,11 +430,11 @@ fn without_a_cluster_it_says_what_to_do() {
     assert_data_eq!(
         outputs.concat(),
         str![[r#"
-! error: no cluster is configured; start one with `skiff dev`, or name a kubeconfig with --kubeconfig
+! error: no cluster is configured; start one with `skiff dev`, or specify a kubeconfig with --kubeconfig
 ? 1
 ! error: cannot read /nonexistent/config: No such file or directory (os error 2)
 ? 1
-! error: cannot reach http://127.0.0.1:1; check the address and that the server runs: Connection refused (os error 111)
+! error: cannot reach http://127.0.0.1:1; check the address and that the server is running: Connection refused (os error 111)
 ? 1
 Client Version: v0.1.0
 

@@ -1,4 +1,4 @@
-//! Bodies of answers: collected within a bound, or read as they come, by chunk or by line.
+//! Response bodies: collected up to a size limit, or streamed by chunk or by line.
 
 use std::time::Duration;
 
@@ -9,20 +9,19 @@ use tokio::time::timeout;
 
 use crate::error::ClientError;
 
-/// The largest body that is collected: a page of 500 objects of the largest size would be more,
-/// but such objects do not come in hundreds.
+/// Size limit of a collected body. A page of 500 maximum-size objects would exceed it, but such objects are rare.
 pub const BODY_MAX: usize = 256 << 20;
 
-/// The largest error body that is read.
+/// Size limit of an error body.
 pub(crate) const ERROR_BODY_MAX: usize = 4 << 20;
 
-/// The longest line of a stream of lines: an event holds one object of at most 3 MB.
+/// Length limit of one line in a streamed body. A watch event holds one object of at most 3 MB.
 pub const LINE_MAX: usize = 16 << 20;
 
-/// How long a body that is collected may stand still.
+/// Idle timeout while collecting a body.
 const STALL: Duration = Duration::from_secs(30);
 
-/// Reads a body to its end.
+/// Reads a whole body, up to `limit` bytes.
 pub(crate) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, ClientError> {
     let mut collected = BytesMut::new();
     loop {
@@ -41,7 +40,7 @@ pub(crate) async fn collect(mut body: Incoming, limit: usize) -> Result<Bytes, C
     }
 }
 
-/// A body that is read as it comes; it may never end.
+/// A streamed response body, possibly endless.
 #[derive(Debug)]
 pub struct ByteStream(Incoming);
 
@@ -50,10 +49,10 @@ impl ByteStream {
         Self(body)
     }
 
-    /// The next piece, or `None` at the end. Cancel-safe.
+    /// Returns the next chunk, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`ClientError::Body`] if the stream breaks off.
+    /// [`ClientError::Body`] if the stream is interrupted.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         while let Some(frame) = self.0.frame().await {
             if let Ok(data) = frame.map_err(ClientError::Body)?.into_data() {
@@ -63,7 +62,7 @@ impl ByteStream {
         Ok(None)
     }
 
-    /// Reads it line by line.
+    /// Converts the stream into a line reader.
     #[must_use]
     pub fn lines(self) -> Lines {
         Lines {
@@ -80,17 +79,17 @@ impl ByteStream {
 pub struct Lines {
     stream: ByteStream,
     buffer: BytesMut,
-    /// How much of the buffer is known to hold no line end.
+    /// Number of buffered bytes already searched for a newline.
     searched: usize,
     ended: bool,
 }
 
 impl Lines {
-    /// The next line without its end, or `None` after the last. Cancel-safe.
+    /// Returns the next line without its newline, or `None` at the end. Cancel-safe.
     ///
     /// # Errors
-    /// [`ClientError::Body`] if the stream breaks off, [`ClientError::BodyTooLarge`] if a line is
-    /// longer than [`LINE_MAX`].
+    /// [`ClientError::Body`] if the stream is interrupted, [`ClientError::BodyTooLarge`] if a line is longer than
+    /// [`LINE_MAX`].
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         loop {
             if let Some(line) = self.take_line() {

@@ -1,4 +1,4 @@
-//! The client: a handle to whatever servers there are, and the sending of requests to them.
+//! The API client: sends requests to the cluster's servers, with retries and failover.
 
 mod verbs;
 
@@ -31,10 +31,10 @@ use crate::tls::{self, Identity, Trust};
 use crate::transport::{self, Body, SendError};
 use crate::warnings::OnWarning;
 
-/// How long a server may take to accept the connection for an upload.
+/// Connect timeout for uploads.
 const UPLOAD_DIAL_MAX: Duration = Duration::from_secs(10);
 
-/// A body that is made as it goes. An error in it breaks the request off.
+/// A streamed request body. An error in the stream aborts the request.
 pub type Upload = Pin<Box<dyn Stream<Item = io::Result<Bytes>> + Send>>;
 
 /// A handle to the API. Cheap to clone; clones share connections.
@@ -52,10 +52,10 @@ struct Inner {
 }
 
 impl Client {
-    /// A client for the servers of a configuration. Connects only when asked something.
+    /// Creates a client for the configured servers. Connects on the first request.
     ///
     /// # Errors
-    /// [`ConfigError`] if there is no server, or certificates, keys or the token are of no use.
+    /// [`ConfigError`] if no server is configured, or a certificate, key or token is invalid.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
         let connector = connector(&config.trust, config.identity.as_ref())?;
         let authorization = config.token.as_ref().map(Token::header).transpose()?;
@@ -72,36 +72,36 @@ impl Client {
         })))
     }
 
-    /// The namespace of those who name none.
+    /// The default namespace.
     #[must_use]
     pub fn namespace(&self) -> &str {
         &self.0.namespace
     }
 
-    /// The servers, in the order they were given.
+    /// The servers, in configured order.
     #[must_use]
     pub fn servers(&self) -> Vec<Server> {
         self.0.fleet.servers()
     }
 
-    /// From now on these are the cluster's servers; an empty list changes nothing. Requests under
-    /// way end where they are.
+    /// Replaces the server list; an empty list is ignored. Requests in flight finish on their current server.
     pub fn set_servers(&self, servers: Vec<Server>) {
         self.0.fleet.set_servers(servers);
     }
 
-    /// The server that answered last is of no use for what its caller wants: the next request
-    /// begins at another one, if there is one.
+    /// Makes the next request start at a different server, if there is one. Used when the preferred server responds but
+    /// cannot serve the caller.
     pub(crate) fn look_elsewhere(&self) {
         let mut course = self.0.fleet.course();
         course.turn();
         self.0.fleet.prefer(course.current());
     }
 
-    /// From now on is another and trusts others: with a renewed certificate, or one in place of a token.
+    /// Replaces the client certificate and the trusted CAs, and drops any bearer token. Used after a certificate is
+    /// issued or renewed.
     ///
     /// # Errors
-    /// [`ConfigError::Tls`] if certificates and key are of no use; then nothing has changed.
+    /// [`ConfigError::Tls`] if the certificates or key are invalid; the client is then unchanged.
     pub async fn set_identity(
         &self,
         identity: &Identity,
@@ -117,16 +117,16 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a request and reads its answer as JSON.
+    /// Sends a request and decodes the response as JSON.
     ///
     /// # Errors
-    /// [`ClientError`]; a failed status is [`ClientError::Status`].
+    /// [`ClientError`]; an HTTP error status is [`ClientError::Status`].
     pub async fn json<T: DeserializeOwned>(&self, request: Request) -> Result<T, ClientError> {
         let body = self.bytes(request).await?;
         serde_json::from_slice(&body).map_err(ClientError::Decode)
     }
 
-    /// Sends a request and collects its answer.
+    /// Sends a request and collects the response body.
     ///
     /// # Errors
     /// As [`Client::json`].
@@ -143,18 +143,18 @@ impl Client {
         }
     }
 
-    /// Sends a request and hands out its answer as it comes.
+    /// Sends a request and returns the response body as a stream.
     ///
     /// # Errors
-    /// As [`Client::json`], until the head of the answer is there.
+    /// As [`Client::json`], for failures before the response headers arrive.
     pub async fn stream(&self, request: Request) -> Result<ByteStream, ClientError> {
         let mut trip = self.begin(&request);
         let response = self.send(&request, &mut trip).await?;
         Ok(ByteStream::new(response.into_body()))
     }
 
-    /// Sends a request with a body that is made as it goes, and collects its answer. The body exists
-    /// once, so this asks one server, once: the one that answered last.
+    /// Sends a request with a streamed body and collects the response. The body cannot be replayed, so there is only
+    /// one attempt, on the server that responded last.
     ///
     /// # Errors
     /// As [`Client::json`].
@@ -177,8 +177,8 @@ impl Client {
         }
     }
 
-    /// Opens a WebSocket with a protocol and a key. The request may start a command, so this asks one server,
-    /// once: the one that answered last.
+    /// Opens a WebSocket with the given subprotocol and key. The request may start a command, so there is only one
+    /// attempt, on the server that responded last.
     ///
     /// # Errors
     /// As [`Client::json`].
@@ -230,8 +230,7 @@ impl Client {
         }
     }
 
-    /// Sends a request, to another server or again where that does no harm, and returns the first
-    /// answer that is a success.
+    /// Sends a request and returns the first successful response. Retries and fails over where that is safe.
     async fn send(
         &self,
         request: &Request,
@@ -300,7 +299,7 @@ impl Client {
     }
 }
 
-/// A request on its way from server to server.
+/// Retry and failover state of one request.
 struct Trip {
     course: Course,
     attempts: Attempts,
@@ -308,7 +307,7 @@ struct Trip {
 }
 
 impl Trip {
-    /// Makes ready for another attempt, or returns the error if there is to be none.
+    /// Prepares the next attempt, or returns `error` if the request must not be retried.
     async fn recover(&mut self, failure: Failure, error: ClientError) -> Result<(), ClientError> {
         let elapsed = self.began.elapsed();
         match self.attempts.judge(failure, elapsed, retry::chance()) {
@@ -316,7 +315,7 @@ impl Trip {
             Verdict::Again => {}
             Verdict::Elsewhere => self.course.turn(),
             Verdict::After(wait) => {
-                tracing::debug!(%error, ?wait, "refused; waiting");
+                tracing::debug!(%error, ?wait, "request refused; waiting before the next attempt");
                 tokio::time::sleep(wait).await;
                 self.course.turn();
             }
@@ -327,13 +326,13 @@ impl Trip {
 
 /// A failed attempt.
 enum Failed {
-    /// Another attempt would not help.
+    /// Retrying would not help.
     Final(ClientError),
-    /// Another attempt may help, if it may be made.
+    /// Retrying may help, if the retry policy allows it.
     Maybe(Failure, ClientError),
 }
 
-/// Reads the answer of a server that said no.
+/// Reads an error response and classifies it as final or retryable.
 async fn refusal(response: Response<Incoming>) -> Failed {
     let code = response.status();
     let retry_after = response
@@ -350,12 +349,12 @@ async fn refusal(response: Response<Incoming>) -> Failed {
         .filter(|s| s.kind == "Status");
     let failure = match code {
         StatusCode::TOO_MANY_REQUESTS => Some(Failure::Busy { retry_after }),
-        // Only a Status says that the server itself, and not something in between, did nothing.
+        // Only a `Status` body proves that the 503 came from the server, which did nothing, and not from a proxy.
         StatusCode::SERVICE_UNAVAILABLE if status.is_some() => {
             Some(Failure::Unready { retry_after })
         }
         _ if status.as_ref().is_some_and(is_behind) => Some(Failure::Unready { retry_after }),
-        // The leader was lost with the request: it may have been acted on.
+        // The leader failed while handling the request, so the write may have been applied.
         StatusCode::GATEWAY_TIMEOUT if status.is_some() => Some(Failure::Lost),
         _ => None,
     };
@@ -367,7 +366,7 @@ async fn refusal(response: Response<Incoming>) -> Failed {
     }
 }
 
-/// Whether a server says that it has not heard yet of what was asked for: others may have.
+/// Whether the server has not yet reached the requested `resourceVersion`. Other servers may have.
 pub(crate) fn is_behind(status: &Status) -> bool {
     let causes = status.details.iter().flat_map(|details| &details.causes);
     status.code == Reason::Timeout.code()
@@ -376,11 +375,11 @@ pub(crate) fn is_behind(status: &Status) -> bool {
             .any(|cause| cause.reason == "ResourceVersionTooLarge")
 }
 
-/// A status for an answer that is no `Status`.
+/// Builds a `Status` for an error response whose body is not one.
 fn foreign(code: StatusCode, body: &[u8]) -> Status {
     const SHOWN: usize = 200;
     let text = String::from_utf8_lossy(body.get(..SHOWN).unwrap_or(body));
-    let message = format!("the server answered {code}: {}", text.trim());
+    let message = format!("the server responded with {code}: {}", text.trim());
     let mut status = Status::failure(Reason::InternalError, message);
     status.code = code.as_u16();
     status

@@ -1,4 +1,4 @@
-//! Where the servers are, whom to trust and who we are: kubeconfig files → [`ClientConfig`].
+//! Client configuration ([`ClientConfig`]): servers, trusted CAs and credentials, usually loaded from kubeconfig files.
 
 mod kubeconfig;
 mod plugin;
@@ -16,43 +16,42 @@ use crate::request::REPLY_TIMEOUT;
 use crate::tls::{Identity, Trust};
 use crate::warnings::OnWarning;
 
-/// All that a client must know.
+/// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// The servers of one cluster, in the order they are tried.
     pub servers: Vec<Server>,
-    /// Whose word counts when a server says who it is.
+    /// How server certificates are verified.
     pub trust: Trust,
     /// The client's certificate and key.
     pub identity: Option<Identity>,
     /// A bearer token.
     pub token: Option<Token>,
-    /// The namespace of those who name none.
+    /// The default namespace.
     pub namespace: String,
     /// The `User-Agent` header.
     pub user_agent: String,
-    /// What may become of a write whose answer was lost.
+    /// Whether a write is retried when its response is lost.
     pub writes: Writes,
-    /// How long the head of an answer may take, unless the request sets its own timeout. Default
-    /// [`REPLY_TIMEOUT`].
+    /// Timeout for the response headers, unless the request sets its own. Default [`REPLY_TIMEOUT`].
     pub reply_timeout: Duration,
-    /// Who is told what servers warn of; nobody by default.
+    /// Callback for `Warning` headers in responses. By default they are ignored.
     pub on_warning: Option<OnWarning>,
 }
 
-/// What may become of a write whose answer was lost, so that it may have been applied.
+/// Retry policy for a write whose response was lost and that may have been applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Writes {
-    /// It is sent at most once; its caller is told.
+    /// The write is sent at most once, and the caller gets the error.
     #[default]
     Once,
-    /// It is sent again, elsewhere: for those all of whose writes do twice what they do once, or
-    /// are refused the second time.
+    /// The write is retried on another server. Only for clients whose writes are all idempotent or are rejected when
+    /// repeated.
     Repeatable,
 }
 
 impl ClientConfig {
-    /// A client of these servers without identity.
+    /// A configuration for these servers, without credentials.
     #[must_use]
     pub fn new(servers: Vec<Server>, trust: Trust) -> Self {
         Self {
@@ -74,7 +73,7 @@ impl ClientConfig {
 pub struct Token(String);
 
 impl Token {
-    /// A token; white space around it is dropped.
+    /// Creates a token, trimming surrounding whitespace.
     #[must_use]
     pub fn new(text: &str) -> Self {
         Self(text.trim().to_owned())

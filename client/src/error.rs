@@ -1,69 +1,73 @@
-//! What can go wrong between a client and the API, one variant per attempted step.
-//! Texts are one line and say what to do; the cause stands in `source()`, never in the text.
+//! Client errors, one variant per failed step. Each message is one line and suggests a fix; the cause is in `source()`,
+//! never in the message.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use skiff_api::{Reason, Status};
 
-/// Why a request brought no answer, or a bad one.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The server answered with an error.
+    /// The server responded with an error status.
     #[error("{}", .0.message)]
     Status(Box<Status>),
-    /// No connection came about, so the request was not sent.
-    #[error("cannot reach {server}; check the address and that the server runs")]
+    /// No connection could be established, so the request was not sent.
+    #[error("cannot reach {server}; check the address and that the server is running")]
     Unreachable {
         /// The server that was tried last.
         server: String,
-        /// What the operating system said.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
     /// The TLS handshake failed, so the request was not sent.
-    #[error("TLS handshake with {server} failed; check the CA and the client certificate")]
+    #[error(
+        "TLS handshake with {server} failed; check the port (Skiff's default is 6443), the CA and the client certificate"
+    )]
     Handshake {
         /// The server.
         server: String,
-        /// What rustls said.
+        /// The error from rustls.
         #[source]
         source: std::io::Error,
     },
-    /// The connection broke before the answer; a write may or may not have been applied.
-    #[error("lost the connection to {server} before its answer; look before you repeat a write")]
+    /// The connection broke before the response arrived; a write may or may not have been applied.
+    #[error(
+        "lost the connection to {server} before it responded; a write may have been applied, so check before you retry"
+    )]
     Lost {
         /// The server.
         server: String,
-        /// What hyper said.
+        /// The error from hyper.
         #[source]
         source: hyper::Error,
     },
-    /// The answer took too long; a write may or may not have been applied.
-    #[error("{server} did not answer within {}s; look before you repeat a write", after.as_secs())]
+    /// The response timed out; a write may or may not have been applied.
+    #[error("{server} did not respond within {}s; a write may have been applied, so check before you retry", after.as_secs())]
     Timeout {
         /// The server.
         server: String,
         /// How long the client waited.
         after: Duration,
     },
-    /// The body of the answer broke off.
-    #[error("the answer of the server broke off")]
+    /// The response body was interrupted.
+    #[error("the server's response was interrupted")]
     Body(#[source] hyper::Error),
-    /// The body of the answer stood still.
-    #[error("the answer of the server stood still for {}s", .0.as_secs())]
+    /// The response body sent no data for this long.
+    #[error("the server's response stalled for {}s", .0.as_secs())]
     BodyStalled(Duration),
-    /// The body, or a line of it, is larger than this client accepts.
-    #[error("the answer of the server is larger than {0} bytes; ask for less at a time")]
+    /// The body, or one of its lines, exceeds the client's size limit.
+    #[error("the server's response is larger than {0} bytes; request fewer objects at a time")]
     BodyTooLarge(usize),
-    /// The body is not what the API promises.
-    #[error("the answer of the server cannot be read; is this a Kubernetes API?")]
+    /// The body is not the expected JSON.
+    #[error("cannot decode the server's response; is this a Kubernetes API?")]
     Decode(#[source] serde_json::Error),
-    /// The request cannot be written as JSON.
-    #[error("the request cannot be written as JSON")]
+    /// The request body cannot be encoded as JSON.
+    #[error("cannot encode the request as JSON")]
     Encode(#[source] serde_json::Error),
-    /// The request cannot be written as HTTP.
-    #[error("the request cannot be written as HTTP")]
+    /// The request is not valid HTTP.
+    #[error("cannot build the HTTP request")]
     Request(#[source] http::Error),
     /// The connection cannot be set up with the given certificates and keys.
     #[error(transparent)]
@@ -71,7 +75,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// The server's `Status`, if it gave one.
+    /// The `Status` in the server's response, if any.
     #[must_use]
     pub fn status(&self) -> Option<&Status> {
         if let Self::Status(status) = self {
@@ -81,14 +85,14 @@ impl ClientError {
         }
     }
 
-    /// Whether the server answered with this reason.
+    /// Whether the server responded with this reason.
     #[must_use]
     pub fn is(&self, reason: Reason) -> bool {
         self.status().is_some_and(|status| status.is(reason))
     }
 
-    /// Whether the servers deal no more with whoever asks. An agent hears the reason over its reverse
-    /// connection, and says it once.
+    /// Whether the server rejected the client's credentials. An agent receives the reason over its reverse connection
+    /// and logs it once.
     #[must_use]
     pub fn is_unauthorized(&self) -> bool {
         self.is(Reason::Unauthorized)
@@ -101,45 +105,45 @@ impl ClientError {
     }
 }
 
-/// Why certificates or keys are of no use.
+/// Why TLS cannot be configured.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The text holds no readable certificate.
-    #[error("no certificate can be read from {what}; it must be PEM")]
+    /// The text contains no valid PEM certificate.
+    #[error("cannot read a certificate from {what}; it must be PEM")]
     Certificate {
-        /// Which certificate.
+        /// Description of the certificate, for the message.
         what: &'static str,
-        /// What the parser said.
+        /// The parse error.
         #[source]
         source: rustls::pki_types::pem::Error,
     },
-    /// The text holds no readable private key.
-    #[error("no private key can be read from the client key; it must be PEM")]
+    /// The text contains no valid PEM private key.
+    #[error("cannot read a private key from the client key; it must be PEM")]
     Key(#[source] rustls::pki_types::pem::Error),
-    /// The system's own certificates cannot be read.
+    /// The system's CA certificates cannot be read.
     #[error("no CA is configured and the system's certificates ({}) cannot be read", path.display())]
     SystemRoots {
-        /// Where they were looked for.
+        /// The path that was tried.
         path: PathBuf,
-        /// What the operating system said.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The certificate cannot be a root of trust.
+    /// The certificate is not usable as a trust anchor.
     #[error("the CA certificate cannot be used")]
     Root(#[source] rustls::Error),
-    /// The certificate and the key do not fit each other.
+    /// The certificate and the key do not match.
     #[error("the client certificate and key cannot be used together")]
     Identity(#[source] rustls::Error),
-    /// The provider does not do the protocol versions.
-    #[error("TLS cannot be set up")]
+    /// The crypto provider does not support the required TLS versions.
+    #[error("cannot set up TLS")]
     Setup(#[source] rustls::Error),
-    /// The host is no name that a certificate could have.
+    /// The host is not a valid TLS server name.
     #[error("{0:?} is neither a host name nor an IP address")]
     ServerName(String),
 }
 
-/// Why a configuration does not say how to reach a server.
+/// Why a client configuration is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A file cannot be read.
@@ -147,20 +151,20 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the operating system said.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// A kubeconfig is not one.
+    /// A file is not a valid kubeconfig.
     #[error("{} is not a kubeconfig", path.display())]
     Parse {
         /// The file.
         path: PathBuf,
-        /// What the parser said.
+        /// The parse error.
         #[source]
         source: serde_yaml::Error,
     },
-    /// The list of further servers is none.
+    /// The extension that lists additional servers is malformed.
     #[error(
         "extension skiff.io/servers of cluster {cluster:?} in the kubeconfig cannot be read; \
          write extension: {{servers: [https://HOST:PORT]}}"
@@ -168,21 +172,21 @@ pub enum ConfigError {
     Extension {
         /// The cluster.
         cluster: String,
-        /// What the parser said.
+        /// The parse error.
         #[source]
         source: serde_yaml::Error,
     },
-    /// Something is named that does not stand in the file.
+    /// A referenced context, cluster or user is not defined.
     #[error("the kubeconfig has no {what} {name:?}; it has: {}", list(found))]
     Missing {
         /// `context`, `cluster` or `user`.
         what: &'static str,
-        /// The name looked for.
+        /// The name that was not found.
         name: String,
         /// The names that exist.
         found: Vec<String>,
     },
-    /// No context is current and none was named.
+    /// No context was given and `current-context` is unset.
     #[error("the kubeconfig has no current-context; name one with --context")]
     NoContext,
     /// A `*-data` field is not base64.
@@ -192,47 +196,49 @@ pub enum ConfigError {
         field: &'static str,
         /// The cluster or user.
         name: String,
-        /// What the decoder said.
+        /// The decoding error.
         #[source]
         source: base64::DecodeError,
     },
-    /// Half of a client certificate.
-    #[error("user {0:?} in the kubeconfig has a client certificate or key without the other")]
+    /// A client certificate without its key, or a key without its certificate.
+    #[error(
+        "user {0:?} in the kubeconfig has a client certificate or key without the other; set both"
+    )]
     HalfIdentity(String),
-    /// A way of logging in that this client does not know.
+    /// An unsupported authentication method.
     #[error(
         "user {name:?} in the kubeconfig uses {what}, which skiff does not support; use a client certificate or a token"
     )]
     Unsupported {
         /// The user.
         name: String,
-        /// The way.
+        /// The authentication method.
         what: &'static str,
     },
-    /// A credential plugin has given no token.
+    /// A credential plugin did not return a token.
     #[error("the kubeconfig's credential plugin {0}")]
     Plugin(String),
-    /// A server address that is none.
+    /// An invalid server address.
     #[error("{text:?} is not a server address: {why}; write https://HOST:PORT")]
     Server {
-        /// The text.
+        /// The address as given.
         text: String,
-        /// What is wrong.
+        /// Why the address is invalid.
         why: &'static str,
     },
-    /// No server at all.
+    /// No server is configured.
     #[error("no server address is configured; write https://HOST:PORT")]
     NoServer,
-    /// A token with characters that no header can carry.
-    #[error("the token holds characters that HTTP cannot carry")]
+    /// The token contains characters that are invalid in an HTTP header.
+    #[error("the token contains characters that are not allowed in an HTTP header")]
     Token,
-    /// Certificates or keys are of no use.
+    /// A certificate or key is invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
 fn list(names: &[String]) -> String {
-    // Quoted where it would look like the name that was not found.
+    // Quote names with spaces or unusual characters, which could otherwise look identical to the missing name.
     let visible = |name: &String| {
         let is_plain = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic());
         if is_plain {

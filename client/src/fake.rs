@@ -1,5 +1,5 @@
-//! A server in this process for tests: TLS with HTTP/2 and HTTP/1.1, or plain HTTP/1.1, that
-//! answers what a closure says and remembers what it was asked.
+//! An in-process server for tests (TLS with HTTP/2 or HTTP/1.1, or plain HTTP/1.1). A closure supplies the responses,
+//! and all requests are recorded.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -23,7 +23,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::config::{ClientConfig, Server};
 use crate::tls::Trust;
 
-/// One request as the fake saw it.
+/// A request received by the fake server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) line: String,
@@ -40,7 +40,7 @@ pub(crate) struct Fake {
     task: JoinHandle<()>,
 }
 
-/// Which protocols the fake speaks.
+/// The protocols that the fake server offers.
 #[derive(Clone, Copy)]
 pub(crate) enum Speak {
     Plain,
@@ -49,8 +49,7 @@ pub(crate) enum Speak {
 
 pub(crate) const H2: Speak = Speak::Tls(&[b"h2"]);
 
-/// Answers of a fake: the code, and the body. A code of 0 breaks the connection, [`OPEN`] is a
-/// success whose body does not end.
+/// Status code and body of a fake response. Code 0 breaks the connection; [`OPEN`] is a success whose body never ends.
 pub(crate) type Answer = (u16, String);
 
 pub(crate) const OPEN: u16 = 1;
@@ -194,7 +193,7 @@ fn tls(speak: Speak) -> (Option<TlsAcceptor>, Trust) {
     (Some(TlsAcceptor::from(Arc::new(config))), trust)
 }
 
-/// A success.
+/// A 200 response with this body.
 pub(crate) fn ok(body: &str) -> Answer {
     (200, body.to_owned())
 }

@@ -1,5 +1,5 @@
-//! The servers of one client: which there are, and which answered last. A fail-over lasts: the
-//! server that answered is asked next, until it fails as well. Sends nothing.
+//! The client's server list and its preferred server. Failover is sticky: requests go to the server that responded last
+//! until that one fails too. This module sends nothing.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -9,18 +9,18 @@ use crate::config::Server;
 use crate::retry;
 use crate::transport::Transport;
 
-/// The servers, shared by all clones of a client.
+/// The server list, shared by all clones of a client.
 pub(crate) struct Fleet(RwLock<Known>);
 
 struct Known {
-    /// Never empty, and one of them is preferred.
+    /// Never empty; always contains `preferred`.
     all: Arc<[Arc<Transport>]>,
     preferred: Arc<Transport>,
     tls: TlsConnector,
 }
 
 impl Fleet {
-    /// The given servers; `None` if there is none.
+    /// Returns `None` if `servers` is empty.
     pub(crate) fn new(servers: Vec<Server>, tls: TlsConnector) -> Option<Self> {
         let transport = |server| Arc::new(Transport::new(server, tls.clone()));
         let all: Arc<[_]> = servers.into_iter().map(transport).collect();
@@ -37,8 +37,8 @@ impl Fleet {
         all.iter().map(|t| t.server().clone()).collect()
     }
 
-    /// From now on these are the servers. Connections to those that stay are kept, and so is the
-    /// preference; an empty list changes nothing.
+    /// Replaces the server list; an empty list is ignored. Servers that remain keep their connections, and the
+    /// preferred server stays preferred if it remains.
     pub(crate) fn set_servers(&self, servers: Vec<Server>) {
         let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let old = Arc::clone(&known.all);
@@ -56,7 +56,7 @@ impl Fleet {
         known.all = all;
     }
 
-    /// Uses another identity for connections made from now on.
+    /// Replaces the TLS configuration for new connections.
     pub(crate) async fn set_tls(&self, tls: TlsConnector) {
         let all = {
             let mut known = self.0.write().unwrap_or_else(PoisonError::into_inner);
@@ -68,8 +68,8 @@ impl Fleet {
         }
     }
 
-    /// The way of one request: it begins at the preferred server, unless that is in trouble and
-    /// another is not.
+    /// The failover order for one request. Starts at the preferred server, unless that failed recently and another did
+    /// not.
     pub(crate) fn course(&self) -> Course {
         let (all, current) =
             self.read(|known| (Arc::clone(&known.all), Arc::clone(&known.preferred)));
@@ -84,7 +84,7 @@ impl Fleet {
         course
     }
 
-    /// This server answered: it is asked next.
+    /// Makes this server the first choice for later requests.
     pub(crate) fn prefer(&self, transport: &Arc<Transport>) {
         if self.read(|known| Arc::ptr_eq(&known.preferred, transport)) {
             return;
@@ -100,7 +100,7 @@ impl Fleet {
     }
 }
 
-/// Where a request is, and where else it may go.
+/// The server that a request currently uses, and the servers it can fail over to.
 #[derive(Clone)]
 pub(crate) struct Course {
     all: Arc<[Arc<Transport>]>,
@@ -116,7 +116,7 @@ impl Course {
         self.all.len()
     }
 
-    /// Goes on to another server, if there is one that is not in trouble or all are.
+    /// Moves to the next server that has not failed recently. If all have, moves to the next one in the list.
     pub(crate) fn turn(&mut self) {
         let here = |t: &Arc<Transport>| Arc::ptr_eq(t, &self.current);
         let at = self.all.iter().position(here).unwrap_or(0);

@@ -1,19 +1,19 @@
-//! Talking to a Kubernetes API: the half of the house that asks.
+//! A client for the Kubernetes API.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`config`] | kubeconfig files → [`ClientConfig`]: servers, trust, identity, namespace |
-//! | [`tls`] | certificates, keys and trust, for this crate and for the agent's own connections |
-//! | [`proxy`] | forward proxies, for this crate and for the server's requests to the outside |
-//! | `transport` | one kept connection per server, HTTP/2 or HTTP/1.1 |
-//! | `fleet` | the servers there are, and the one that answered last |
-//! | `retry` | pure: may this request be sent again, where and when |
+//! | [`config`] | kubeconfig files → [`ClientConfig`]: servers, CAs, credentials, namespace |
+//! | [`tls`] | certificates, keys and CAs, for this crate and for the agent's own connections |
+//! | [`proxy`] | forward proxies, for this crate and for the server's outbound requests |
+//! | `transport` | one persistent connection per server, HTTP/2 or HTTP/1.1 |
+//! | `server_pool` | the server list and the preferred server |
+//! | `retry` | the retry policy (pure): whether, where and when to retry |
 //! | [`request`], `options` | paths, queries and options of the Kubernetes API |
 //! | [`Client`] | get, list, create, replace, patch, delete, raw requests, byte streams |
-//! | [`watch`] | list+watch as a state machine that survives whatever the servers do |
+//! | [`watch`] | list+watch as a state machine that recovers from server failures |
 //!
-//! Two promises: a write that may have been applied is never sent twice, and nothing waits or
-//! grows without a named bound.
+//! A write that may have been applied is never retried, unless the client is configured with [`Writes::Repeatable`].
+//! Every wait and every buffer has a named limit.
 
 pub mod body;
 mod client;

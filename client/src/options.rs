@@ -1,10 +1,10 @@
-//! How lists, writes and deletions are made: the options of the API as data. Sends nothing.
+//! Options for list, write and delete requests. This module sends nothing.
 
 use serde_json::{Map, Value, json};
 
 use crate::request::Request;
 
-/// What of a collection is wanted.
+/// Selectors and page size for a list or watch.
 #[derive(Clone, Debug, Default)]
 pub struct ListOptions {
     /// Only objects with these labels.
@@ -16,7 +16,7 @@ pub struct ListOptions {
 }
 
 impl ListOptions {
-    /// Only objects whose field has this value, `spec.nodeName=n1`.
+    /// Options with a field selector, such as `spec.nodeName=n1`.
     #[must_use]
     pub fn field(selector: impl Into<String>) -> Self {
         Self {
@@ -25,7 +25,7 @@ impl ListOptions {
         }
     }
 
-    /// Only objects with these labels.
+    /// Options with a label selector.
     #[must_use]
     pub fn labels(selector: impl Into<String>) -> Self {
         Self {
@@ -43,19 +43,19 @@ impl ListOptions {
     }
 }
 
-/// How a write is made.
+/// Options for create, replace and patch requests.
 #[derive(Clone, Debug, Default)]
 pub struct WriteOptions {
-    /// Who writes, for `managedFields`.
+    /// The field manager recorded in `managedFields`.
     pub field_manager: Option<&'static str>,
-    /// Go through all checks and store nothing.
+    /// Run all checks but store nothing.
     pub dry_run: bool,
-    /// `Strict`, `Warn` or `Ignore`: what becomes of unknown fields.
+    /// How unknown fields are handled: `Strict`, `Warn` or `Ignore`.
     pub field_validation: Option<&'static str>,
 }
 
 impl WriteOptions {
-    /// A write in someone's name.
+    /// Options with this field manager.
     #[must_use]
     pub fn by(field_manager: &'static str) -> Self {
         Self {
@@ -72,14 +72,14 @@ impl WriteOptions {
     }
 }
 
-/// A change to an object, in one of the dialects of the API.
+/// A patch in one of the API's patch formats.
 #[derive(Clone, Debug)]
 pub enum Patch {
-    /// RFC 7386: maps are merged, lists replaced, nulls remove.
+    /// JSON merge patch (RFC 7386): maps are merged, lists are replaced, and null removes a field.
     Merge(Value),
-    /// Kubernetes' own: lists with a key are merged by it.
+    /// Kubernetes' strategic merge patch: lists that have a merge key are merged by that key.
     Strategic(Value),
-    /// RFC 6902: a list of operations.
+    /// JSON patch (RFC 6902): a list of operations.
     Json(Value),
 }
 
@@ -99,32 +99,32 @@ impl Patch {
     }
 }
 
-/// What happens to the objects that the deleted one owns.
+/// What happens to the dependents of a deleted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
-    /// They are deleted afterwards.
+    /// Dependents are deleted after their owner.
     Background,
-    /// They are deleted first.
+    /// Dependents are deleted before their owner.
     Foreground,
-    /// They stay.
+    /// Dependents are kept.
     Orphan,
 }
 
-/// How an object is deleted.
+/// Options for delete requests.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteOptions {
-    /// What happens to the objects it owns; the kind's default if absent.
+    /// What happens to dependents. `None` uses the kind's default.
     pub propagation: Option<Propagation>,
-    /// Seconds that it has to end; the object's own if absent.
+    /// Grace period in seconds. `None` uses the object's own.
     pub grace_seconds: Option<u32>,
-    /// Delete only this life of the object.
+    /// Precondition: delete only if the object has this UID.
     pub uid: Option<String>,
-    /// Go through all checks and delete nothing.
+    /// Run all checks but delete nothing.
     pub dry_run: bool,
 }
 
 impl DeleteOptions {
-    /// The `DeleteOptions` object on the wire.
+    /// The `DeleteOptions` request body.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let mut body = Map::new();

@@ -1,5 +1,5 @@
-//! Forward proxies: a proxy's URL, and connections through it. Nothing uses a proxy unless it is given one, so that
-//! traffic within a cluster stays direct whatever the environment says.
+//! Forward proxies: parses proxy URLs and connects through them. A proxy is only used where one is passed explicitly,
+//! so traffic within a cluster stays direct regardless of environment variables.
 
 mod environment;
 #[cfg(test)]
@@ -33,7 +33,7 @@ pub struct Proxy {
     credentials: Option<(String, String)>,
 }
 
-/// Why a text is not a usable proxy URL. It does not repeat the text, which may hold a password.
+/// Why a proxy URL is invalid. The message omits the URL, which may contain a password.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{setting} {why}; write http://[USER:PASSWORD@]HOST:PORT or socks5://HOST:PORT")]
 pub struct InvalidProxy {
@@ -42,7 +42,7 @@ pub struct InvalidProxy {
 }
 
 impl InvalidProxy {
-    /// Names the variable or field that holds the URL.
+    /// Sets the name of the variable or field that held the URL, for the message.
     pub(crate) fn in_setting(self, setting: String) -> Self {
         Self { setting, ..self }
     }
@@ -64,7 +64,7 @@ impl FromStr for Proxy {
             "socks5" | "socks5h" => (true, 1080),
             _ => return Err(invalid("has an unsupported scheme")),
         };
-        let host = url.host_str().ok_or_else(|| invalid("names no host"))?;
+        let host = url.host_str().ok_or_else(|| invalid("has no host"))?;
         let decode = |part| percent_decode_str(part).decode_utf8_lossy().into_owned();
         let has_credentials = !url.username().is_empty() || url.password().is_some();
         Ok(Self {
@@ -77,11 +77,11 @@ impl FromStr for Proxy {
 }
 
 impl Proxy {
-    /// Opens a connection for requests to `authority` (`HOST:PORT`). The proxy resolves the host's name.
-    /// Without TLS, each request must pass [`Self::forward`]. The caller bounds the time.
+    /// Opens a connection for requests to `authority` (`HOST:PORT`). The proxy resolves the host name. Without TLS,
+    /// pass each request to [`Self::forward`] first. The caller must apply a timeout.
     ///
     /// # Errors
-    /// The proxy is unreachable or refuses; the error names it.
+    /// The proxy is unreachable or refuses the connection; the error names the proxy.
     pub async fn connect(&self, authority: &str, tls: bool) -> io::Result<TcpStream> {
         let connected = Box::pin(self.tunnel(authority, tls)).await;
         connected.map_err(|why| io::Error::other(format!("proxy {self}: {why}")))
@@ -113,8 +113,8 @@ impl Proxy {
         Ok(tunnel.call(target).await?.into_inner())
     }
 
-    /// Prepares a request with an absolute URL for a connection of [`Self::connect`]. Returns whether the proxy
-    /// itself reads the request, which then keeps its absolute URL (RFC 9112, 3.2.2).
+    /// Prepares a request with an absolute URL for a connection from [`Self::connect`]. Returns true if the proxy
+    /// parses the request instead of tunneling it; the request must then keep its absolute URL (RFC 9112, 3.2.2).
     pub fn forward<B>(&self, request: &mut Request<B>) -> bool {
         let is_read = !self.is_socks && request.uri().scheme_str() == Some("http");
         if is_read && let Some(authorization) = self.authorization() {
@@ -146,7 +146,7 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// Hands hyper-util a connection that is already open. Its own connector would hide why a proxy is unreachable.
+/// Passes an open connection to hyper-util, whose own connector would hide why a proxy is unreachable.
 struct Connected(Option<TcpStream>);
 
 impl Service<Uri> for Connected {

@@ -1,4 +1,4 @@
-//! Paths, queries and options of the Kubernetes API, as data. Sends nothing.
+//! Builds request paths and queries for the Kubernetes API. This module sends nothing.
 
 use std::time::Duration;
 
@@ -8,18 +8,18 @@ use skiff_api::{Key, Kind, Scope, Subresource};
 
 use crate::error::ClientError;
 
-/// How long the head of an answer may take; longer than the server's own limit for a write, so
-/// that the server's words are heard and not ours.
+/// Timeout for the response headers. Longer than the server's write timeout, so that the user sees the server's error
+/// message.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// One HTTP request, not yet bound to a server.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// The verb.
+    /// The HTTP method.
     pub method: Method,
     /// The path, percent-encoded, without the query.
     pub path: String,
-    /// The query's pairs, not encoded.
+    /// Query parameters, not yet percent-encoded.
     pub query: Vec<(&'static str, String)>,
     /// The `Accept` header.
     pub accept: &'static str,
@@ -27,7 +27,7 @@ pub struct Request {
     pub content_type: Option<&'static str>,
     /// The body.
     pub body: Bytes,
-    /// How long the head of the answer may take. Any value but [`REPLY_TIMEOUT`] overrides the client's limit.
+    /// Timeout for the response headers. Any value other than [`REPLY_TIMEOUT`] overrides the client's timeout.
     pub timeout: Duration,
 }
 
@@ -52,21 +52,21 @@ impl Request {
         Self::new(Method::GET, path)
     }
 
-    /// Adds a pair to the query.
+    /// Adds a query parameter.
     #[must_use]
     pub fn query(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.query.push((name, value.into()));
         self
     }
 
-    /// Adds a pair to the query if there is a value.
+    /// Adds a query parameter if `value` is `Some`.
     #[must_use]
     pub fn query_opt(mut self, name: &'static str, value: Option<impl Into<String>>) -> Self {
         self.query.extend(value.map(|value| (name, value.into())));
         self
     }
 
-    /// Sets what forms of answer are welcome.
+    /// Sets the `Accept` header.
     #[must_use]
     pub fn accept(mut self, accept: &'static str) -> Self {
         self.accept = accept;
@@ -76,7 +76,7 @@ impl Request {
     /// Sets a JSON body.
     ///
     /// # Errors
-    /// [`ClientError::Encode`] if the value cannot be JSON.
+    /// [`ClientError::Encode`] if the value cannot be encoded as JSON.
     pub fn json(
         mut self,
         content_type: &'static str,
@@ -89,7 +89,7 @@ impl Request {
         Ok(self)
     }
 
-    /// Whether the request changes nothing, so that sending it twice does no harm.
+    /// Whether the request is read-only and therefore safe to retry.
     #[must_use]
     pub fn is_read(&self) -> bool {
         self.method == Method::GET || self.method == Method::HEAD
@@ -109,7 +109,7 @@ impl Request {
     }
 }
 
-/// The path of a kind's objects: all of them, or those of one namespace.
+/// The URL path of a collection, in one namespace or across all.
 #[must_use]
 pub fn collection_path(kind: Kind, namespace: Option<&str>) -> String {
     let info = kind.info();
@@ -127,7 +127,7 @@ pub fn collection_path(kind: Kind, namespace: Option<&str>) -> String {
     path
 }
 
-/// The path of an object, or of a part of it.
+/// The URL path of an object or of one of its subresources.
 #[must_use]
 pub fn object_path(key: &Key, subresource: Option<Subresource>) -> String {
     let mut path = collection_path(key.kind, Some(&key.namespace));
@@ -140,7 +140,7 @@ pub fn object_path(key: &Key, subresource: Option<Subresource>) -> String {
     path
 }
 
-/// Percent-encodes everything but RFC 3986's unreserved characters: right in paths and queries.
+/// Percent-encodes all but RFC 3986's unreserved characters. The result is valid in both paths and queries.
 fn encode(text: &str, out: &mut String) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     for byte in text.bytes() {

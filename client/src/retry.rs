@@ -1,32 +1,30 @@
-//! May a failed request be sent again, where, and when? Pure: failures in, verdicts out.
+//! The retry policy: decides whether, where and when a failed request is retried. Does no I/O.
 //!
-//! A write is sent again only if the server surely did not act on it: it was never sent, or the
-//! server refused it before looking at it. A read, and a write that its caller calls repeatable,
-//! may go to another server after any failure.
+//! A write is retried only if the server certainly did not apply it: it was never sent, or it was rejected before
+//! processing. Reads and repeatable writes may fail over to another server after any failure.
 
 use std::time::Duration;
 
-/// A request is sent no more once this has passed since it was made: an election is over long
-/// before, and a person does not wait longer.
+/// Time after which a request is no longer retried. Much longer than a leader election, and about as long as a user
+/// will wait.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long one server may take to be reached while there is another to ask: enough for one lost
-/// packet of the handshake.
+/// Connect timeout while other servers remain to be tried. Allows for one lost handshake packet.
 const DIAL_SHORT: Duration = Duration::from_millis(1500);
 
-/// How long the last server that is left may take to be reached.
+/// Connect timeout for the last remaining server.
 const DIAL_LONG: Duration = Duration::from_secs(5);
 
-/// The first wait after a failure; each next one is twice as long.
+/// Initial backoff. It doubles with each failure.
 const FIRST_WAIT: Duration = Duration::from_millis(100);
 
-/// The longest single wait after a refusal; a server that asks for more is asked after this.
+/// Maximum backoff for a busy server. Also caps `Retry-After`.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
-/// The longest single wait for servers to have a leader: elections take less than a second.
+/// Maximum backoff while the servers have no leader. Elections take less than a second.
 const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
-/// Waits that double from failure to failure, spread so that many clients do not come together.
+/// Exponential backoff, with jitter so that clients do not retry in step.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
@@ -41,14 +39,14 @@ impl Backoff {
         }
     }
 
-    /// The next wait; `chance` in `0.0..1.0` spreads it over its upper half.
+    /// Returns the next delay. `chance` in `0.0..1.0` scales it to between 50% and 100%.
     pub(crate) fn wait(&mut self, chance: f64) -> Duration {
         let wait = spread(self.next, chance);
         self.next = (self.next * 2).min(self.longest);
         wait
     }
 
-    /// All is well again.
+    /// Restores the initial delay after a success.
     pub(crate) fn reset(&mut self) {
         self.next = FIRST_WAIT;
     }
@@ -58,34 +56,34 @@ fn spread(wait: Duration, chance: f64) -> Duration {
     wait.mul_f64(0.5 + chance.clamp(0.0, 1.0) / 2.0)
 }
 
-/// Whether sending the request twice could do harm.
+/// Whether a request is safe to send twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// It changes nothing.
+    /// Read-only.
     Read,
-    /// It changes something.
+    /// A write that must not be applied twice.
     Write,
-    /// It changes something, and twice the same as once.
+    /// An idempotent write.
     RepeatableWrite,
 }
 
-/// What went wrong, told apart by what the server may have done.
+/// A failed attempt, classified by whether the server may have applied the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// The server could not be reached.
     Dial,
-    /// A kept connection was closed before the request went out.
+    /// A pooled connection was closed before the request was sent.
     Stale,
-    /// The request went out and no whole answer came.
+    /// The request was sent, but no complete response arrived.
     Lost,
-    /// The server was too busy and did nothing.
+    /// The server was overloaded and did not process the request.
     Busy {
-        /// How long it asks to wait.
+        /// The delay from the `Retry-After` header.
         retry_after: Option<Duration>,
     },
-    /// The server knows no leader, or is behind what was asked for, and did nothing.
+    /// The server has no leader or has not reached the requested revision, and did not process the request.
     Unready {
-        /// How long it asks to wait.
+        /// The delay from the `Retry-After` header.
         retry_after: Option<Duration>,
     },
 }
@@ -93,22 +91,22 @@ pub(crate) enum Failure {
 /// What to do after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Tell the caller.
+    /// Return the error to the caller.
     GiveUp,
-    /// Ask the same server again, over a new connection.
+    /// Retry on the same server over a new connection.
     Again,
-    /// Ask another server.
+    /// Retry on another server.
     Elsewhere,
-    /// Ask another server after a wait.
+    /// Retry on another server after this delay.
     After(Duration),
 }
 
-/// The history of one request.
+/// Remaining retries and backoff state of one request.
 #[derive(Debug)]
 pub(crate) struct Attempts {
     effect: Effect,
     servers: usize,
-    /// Servers that may still be tried after one that gave no answer.
+    /// Number of servers left to try if the current one does not respond.
     others: usize,
     stale_allowed: bool,
     busy: Backoff,
@@ -127,7 +125,7 @@ impl Attempts {
         }
     }
 
-    /// How long the next server may take to be reached.
+    /// Connect timeout for the next attempt.
     pub(crate) fn dial_limit(&self) -> Duration {
         if self.others > 0 {
             DIAL_SHORT
@@ -136,8 +134,8 @@ impl Attempts {
         }
     }
 
-    /// Decides after a failure. `elapsed` is the time since the request was made; `chance` in
-    /// `0.0..1.0` spreads the waits of many clients.
+    /// Decides whether and how to retry. `elapsed` is the time since the first attempt; `chance` in `0.0..1.0` is the
+    /// jitter.
     pub(crate) fn judge(&mut self, failure: Failure, elapsed: Duration, chance: f64) -> Verdict {
         if elapsed >= PATIENCE {
             return Verdict::GiveUp;
@@ -167,14 +165,14 @@ impl Attempts {
                 self.after(wait)
             }
             (Failure::Unready { retry_after }, _) => {
-                // Another server may be ready at once, whatever this one thinks of itself.
+                // Another server may be ready sooner, so `Retry-After` is only an upper limit.
                 let wait = self.unready.wait(chance);
                 self.after(retry_after.map_or(wait, |longest| wait.min(longest)))
             }
         }
     }
 
-    /// A server that answers proves that the cluster is there: all of it may be tried once more.
+    /// Schedules a retry after `wait`. A response shows that the cluster is up, so every server may be tried again.
     fn after(&mut self, wait: Duration) -> Verdict {
         self.others = self.servers.saturating_sub(1);
         self.stale_allowed = true;
@@ -182,8 +180,8 @@ impl Attempts {
     }
 }
 
-/// Which of a row of servers to ask after the one at `at`: the next one around that is not in
-/// trouble, be it the same one; the very next one if all are.
+/// Index of the first healthy server after `at`, wrapping around (possibly to `at` itself). If none is healthy, the
+/// index right after `at`.
 pub(crate) fn next(at: usize, in_trouble: &[bool]) -> usize {
     let count = in_trouble.len().max(1);
     let well = |index: &usize| in_trouble.get(*index) == Some(&false);
@@ -191,13 +189,13 @@ pub(crate) fn next(at: usize, in_trouble: &[bool]) -> usize {
     (1..=count).map(around).find(well).unwrap_or(around(1))
 }
 
-/// A number in `0.0..1.0` for spreading waits.
+/// A random number in `0.0..1.0`, used as jitter.
 pub(crate) fn chance() -> f64 {
     use ring::rand::SecureRandom;
     let mut byte = [0; 2];
     match ring::rand::SystemRandom::new().fill(&mut byte) {
         Ok(()) => f64::from(u16::from_be_bytes(byte)) / 65_536.0,
-        // Without randomness the waits are merely not spread.
+        // Without randomness, retry without jitter.
         Err(ring::error::Unspecified) => 0.5,
     }
 }

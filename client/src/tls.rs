@@ -1,5 +1,5 @@
-//! Certificates, keys and trust: from PEM texts to rustls configurations.
-//! Always names the ring provider, so that no process-wide default decides.
+//! Builds rustls configurations from PEM certificates and keys. Always selects the ring provider explicitly, so the
+//! process-wide default has no effect.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,31 +15,31 @@ use crate::config::Server;
 use crate::error::{ClientError, TlsError};
 use crate::transport;
 
-/// Where Debian and most others keep the certificates that everybody trusts.
+/// The system CA bundle on Debian and most other distributions.
 const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// Whose word counts when a server says who it is.
+/// How server certificates are verified.
 #[derive(Clone, Debug)]
 pub enum Trust {
-    /// These certificate authorities, and nobody else.
+    /// Trust only these CAs.
     Roots(Vec<CertificateDer<'static>>),
-    /// The certificate authorities of the operating system.
+    /// Trust the operating system's CAs.
     System,
-    /// Anybody's: the connection is private, but with whom nobody knows.
+    /// Skip verification: the connection is encrypted, but the server is not authenticated.
     Anything,
 }
 
 impl Trust {
-    /// Trusts the certificates in a PEM text.
+    /// Trusts the CA certificates in a PEM text.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] if there is none in it.
+    /// [`TlsError::Certificate`] if it contains no valid certificate.
     pub fn from_pem(pem: &[u8]) -> Result<Self, TlsError> {
         Ok(Self::Roots(certificates("the certificate authority", pem)?))
     }
 }
 
-/// Who a client is: its certificate chain and private key.
+/// A client's certificate chain and private key.
 #[derive(Clone)]
 pub struct Identity(Arc<Parts>);
 
@@ -52,31 +52,31 @@ impl Identity {
     /// Reads a certificate chain and its private key from PEM texts.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] or [`TlsError::Key`] if a text does not hold what it should.
+    /// [`TlsError::Certificate`] or [`TlsError::Key`] if either cannot be parsed.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         let chain = certificates("the client certificate", chain)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(TlsError::Key)?;
         Ok(Self(Arc::new(Parts { chain, key })))
     }
 
-    /// The certificates, the client's own first.
+    /// The certificate chain, leaf first.
     #[must_use]
     pub fn chain(&self) -> &[CertificateDer<'static>] {
         &self.0.chain
     }
 }
 
-/// Never shows the key.
+/// Omits the private key.
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Identity({} certificates)", self.0.chain.len())
     }
 }
 
-/// The certificates in a PEM text; at least one.
+/// Parses the certificates in a PEM text. The result is never empty.
 ///
 /// # Errors
-/// [`TlsError::Certificate`], naming `what`, if there is none or a broken one.
+/// [`TlsError::Certificate`], naming `what`, if there is no certificate or one is malformed.
 pub fn certificates(
     what: &'static str,
     pem: &[u8],
@@ -91,10 +91,10 @@ pub fn certificates(
     Ok(found)
 }
 
-/// A store of trusted roots.
+/// Builds a root store from CA certificates.
 ///
 /// # Errors
-/// [`TlsError::Root`] if a certificate cannot be a root.
+/// [`TlsError::Root`] if a certificate is not usable as a trust anchor.
 pub fn root_store(roots: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
     let mut store = RootCertStore::empty();
     for root in roots {
@@ -103,10 +103,10 @@ pub fn root_store(roots: &[CertificateDer<'static>]) -> Result<RootCertStore, Tl
     Ok(store)
 }
 
-/// A client's TLS configuration; `alpn` lists the protocols offered, the dearest first.
+/// Builds a client's TLS configuration. `alpn` lists the offered protocols in order of preference.
 ///
 /// # Errors
-/// [`TlsError`] if the roots or the identity are of no use.
+/// [`TlsError`] if the CA certificates or the identity are invalid.
 pub fn client_config(
     trust: &Trust,
     identity: Option<&Identity>,
@@ -142,10 +142,10 @@ fn system_roots() -> Result<RootCertStore, TlsError> {
     root_store(&certificates("the system's certificates", &pem)?)
 }
 
-/// The certificates that a server shows, its own first, believed by nobody yet.
+/// Fetches the server's certificate chain, leaf first, without verifying it.
 ///
-/// For joining: the caller compares them with a hash that it got by a safe way, and only then
-/// trusts them. Nothing is sent to the server but the handshake.
+/// Used when joining a cluster: the caller must check the chain against a hash obtained over a trusted channel before
+/// relying on it. Only the TLS handshake is sent.
 ///
 /// # Errors
 /// [`ClientError::Unreachable`] or [`ClientError::Handshake`].
@@ -161,7 +161,7 @@ pub async fn fetch_peer_chain(
         .collect())
 }
 
-/// Believes any certificate, but still checks that the peer holds its key.
+/// Accepts any certificate, but still verifies that the peer holds its private key.
 #[derive(Debug)]
 struct TrustAnything {
     provider: Arc<CryptoProvider>,

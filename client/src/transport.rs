@@ -1,6 +1,5 @@
-//! Connections: one HTTP/2 connection per server, shared by all requests, or a few HTTP/1.1 ones.
-//! Tells failures where nothing was sent from those where the request may have arrived; never
-//! decides about sending again.
+//! Connections to one server: a single HTTP/2 connection shared by all requests, or a small pool of HTTP/1.1
+//! connections. Reports whether a failed request may have reached the server, but never decides on retries.
 
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -25,44 +24,45 @@ use crate::config::Server;
 use crate::error::{ClientError, TlsError};
 use crate::trouble::Trouble;
 
-/// How long a TCP connection, and then its TLS handshake, may take.
+/// Timeout for the TCP connect, and separately for the TLS handshake.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Longer than a server waits for an agent to open a session.
+/// Timeout for upgrade requests. Longer than the server's timeout for an agent to open a session.
 const UPGRADE_TIMEOUT: Duration = Duration::from_secs(100);
 
-/// A dead or stopped peer is noticed after these two together, be the connection quiet or
-/// requests under way, so that watches and writes move to another server within five seconds.
+/// HTTP/2 keep-alive. A dead or stopped peer is detected within interval plus timeout, whether the connection is idle
+/// or busy, so watches and writes fail over within five seconds.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_millis(2500);
 
-/// HTTP/1.1 connections kept for the next request; more are closed after use.
+/// Maximum number of pooled HTTP/1.1 connections. Additional ones are closed after use.
 const KEPT_MAX: usize = 16;
 
-/// Flow control: one slow reader of a stream holds back itself, not the connection.
+/// HTTP/2 flow control. The stream window is much smaller than the connection window, so one slow reader cannot block
+/// other streams.
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// The protocols offered in the TLS handshake.
 pub(crate) const ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
-/// What is sent: whole, or made as it goes.
+/// A request body, buffered or streamed.
 pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// A body that is at hand.
+/// Wraps buffered bytes as a request body.
 pub(crate) fn whole(bytes: Bytes) -> Body {
     let body = Full::new(bytes).map_err(|never| match never {});
     UnsyncBoxBody::new(body)
 }
 
-/// Why no answer came, told apart by what the server may have seen.
+/// Why a request got no response, classified by whether the server may have received it.
 #[derive(Debug)]
 pub(crate) enum SendError {
-    /// Nobody could be reached, so nothing was sent.
+    /// The connection attempt failed, so nothing was sent.
     Dial(ClientError),
-    /// A kept connection turned out to be closed before anything was sent.
+    /// A pooled connection was already closed, so nothing was sent.
     Stale(ClientError),
-    /// The request was under way.
+    /// The request may have reached the server.
     Lost(ClientError),
 }
 
@@ -95,7 +95,7 @@ impl Transport {
         }
     }
 
-    /// Whether the server had better be asked after others.
+    /// Whether this server failed recently, so that others should be tried first.
     pub(crate) fn in_trouble(&self) -> bool {
         self.trouble.is_recent()
     }
@@ -104,22 +104,20 @@ impl Transport {
         &self.server
     }
 
-    /// Uses another identity or other roots for connections made from now on; requests under way
-    /// end on the old ones.
+    /// Replaces the TLS configuration and empties the pool. Requests in flight finish on their old connections.
     pub(crate) async fn set_tls(&self, tls: TlsConnector) {
         *self.tls.write().unwrap_or_else(PoisonError::into_inner) = tls;
         *self.kept.lock().await = Kept::default();
     }
 
-    /// Sends a request: up to `dial_limit` for a connection, up to `reply_limit` for the head of
-    /// the answer.
+    /// Sends a request. `dial_limit` is the connect timeout, `reply_limit` the timeout for the response headers.
     pub(crate) async fn send(
         &self,
         request: Request<Body>,
         dial_limit: Duration,
         reply_limit: Duration,
     ) -> Result<Response<Incoming>, SendError> {
-        // The limit holds for the wait behind somebody else who dials as well.
+        // The timeout also covers waiting for another task that is already connecting.
         let sender = match timeout(dial_limit, self.sender()).await {
             Ok(sender) => sender,
             Err(_) => Err(ClientError::Unreachable {
@@ -148,7 +146,7 @@ impl Transport {
         }
     }
 
-    /// Sends a request on a new HTTP/1.1 connection, which the answer may turn into another protocol.
+    /// Sends an upgrade request on a new HTTP/1.1 connection.
     pub(crate) async fn send_upgrade(
         &self,
         request: Request<Body>,
@@ -211,7 +209,7 @@ impl Transport {
         })
     }
 
-    /// Keeps an HTTP/1.1 connection; it becomes ready again when the body of its answer is read.
+    /// Returns an HTTP/1.1 connection to the pool. It is reusable once its response body has been read.
     async fn keep(&self, sender: http1::SendRequest<Body>) {
         let mut kept = self.kept.lock().await;
         if !sender.is_closed() && kept.http1.len() < KEPT_MAX {
@@ -219,8 +217,8 @@ impl Transport {
         }
     }
 
-    /// A connection to send on: a kept one, or a new one. Others wait meanwhile, so that a burst
-    /// of requests makes one connection and not a burst of handshakes.
+    /// Returns a pooled connection or opens a new one. Holds the lock while connecting, so that a burst of requests
+    /// causes only one handshake.
     async fn sender(&self) -> Result<Sender, ClientError> {
         let mut kept = self.kept.lock().await;
         if let Some(sender) = kept.http2.as_ref().filter(|sender| !sender.is_closed()) {
@@ -293,7 +291,8 @@ impl Transport {
     }
 }
 
-/// HTTP/1.1 wants the path alone, unless a proxy reads the request, and the host as a header.
+/// Rewrites a request for HTTP/1.1: adds the `Host` header and reduces the URL to its path, unless a proxy needs the
+/// absolute URL.
 fn origin_form(mut request: Request<Body>, server: &Server) -> Request<Body> {
     let is_for_proxy = server
         .proxy()
@@ -307,7 +306,8 @@ fn origin_form(mut request: Request<Body>, server: &Server) -> Request<Body> {
     request
 }
 
-/// Runs a connection to its end. How it ends is told to the requests on it.
+/// Drives a connection until it closes. An error marks the server as unhealthy; requests in flight get their own
+/// errors.
 async fn drive(connection: impl Future<Output = hyper::Result<()>>, trouble: Arc<Trouble>) {
     if let Err(error) = connection.await {
         tracing::debug!(%error, "connection ended");
@@ -315,7 +315,7 @@ async fn drive(connection: impl Future<Output = hyper::Result<()>>, trouble: Arc
     }
 }
 
-/// A TCP connection to a server.
+/// Opens a TCP connection to a server, through its proxy if it has one.
 async fn dial(server: &Server) -> Result<TcpStream, ClientError> {
     let unreachable = |source| ClientError::Unreachable {
         server: server.to_string(),
@@ -340,10 +340,10 @@ async fn dial(server: &Server) -> Result<TcpStream, ClientError> {
     Ok(stream)
 }
 
-/// A TLS connection to a server.
+/// Opens a TLS connection to a server.
 ///
 /// # Errors
-/// [`ClientError::Unreachable`] or [`ClientError::Handshake`]; nothing of a request was sent.
+/// [`ClientError::Unreachable`] or [`ClientError::Handshake`]; no request data was sent.
 pub(crate) async fn dial_tls(
     server: &Server,
     tls: &TlsConnector,
@@ -361,7 +361,6 @@ pub(crate) async fn dial_tls(
         .map_err(failed)
 }
 
-/// Wraps a TLS configuration for dialling.
 pub(crate) fn connector(config: rustls::ClientConfig) -> TlsConnector {
     TlsConnector::from(Arc::new(config))
 }

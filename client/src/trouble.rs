@@ -1,14 +1,14 @@
-//! What is remembered of a server that failed: for a while others are asked before it.
+//! Records when a server last failed, so that other servers are preferred for a while.
 
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A server that broke a connection or could not be reached is asked last for so long.
+/// How long a server is tried last after a broken connection or a failed connect.
 const TROUBLE: Duration = Duration::from_secs(5);
 
-/// When a server last gave reason to ask another one.
+/// The time of a server's last failure, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Trouble(RwLock<Option<Instant>>);
 

@@ -1,24 +1,24 @@
-//! `Warning` headers: what a server has to say about a request that it took all the same.
+//! Parses the `Warning` headers that a server adds to responses, typically for requests that it still accepted.
 
 use std::fmt;
 use std::sync::Arc;
 
 use http::HeaderMap;
 
-/// The only code that Kubernetes uses: a remark for people that stays true.
+/// "Miscellaneous persistent warning", the only warning code that Kubernetes uses.
 const PERSISTENT: &str = "299";
 
-/// Is told each warning of a server, perhaps one several times.
+/// A callback for server warnings. It may receive the same warning more than once.
 #[derive(Clone)]
 pub struct OnWarning(Arc<dyn Fn(&str) + Send + Sync>);
 
 impl OnWarning {
-    /// Tells warnings to a function. It must not wait.
+    /// Wraps a callback, which must not block.
     pub fn new(tell: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Self(Arc::new(tell))
     }
 
-    /// Tells the warnings that the headers of an answer carry.
+    /// Calls the callback for each warning in the response headers.
     pub(crate) fn read(&self, headers: &HeaderMap) {
         for value in headers.get_all("warning") {
             let text = String::from_utf8_lossy(value.as_bytes());
@@ -35,14 +35,14 @@ impl fmt::Debug for OnWarning {
     }
 }
 
-/// The texts of a header, `299 - "text"[ "date"], …` (RFC 7234, section 5.5). What follows an entry
-/// that is malformed is left out.
+/// Extracts the warning texts from a header value, `299 - "text"[ "date"], …` (RFC 7234, section 5.5). Stops at the
+/// first malformed entry.
 fn parse(header: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     let mut rest = header.trim_start();
     while let Some((text, after)) = entry(rest) {
         warnings.extend(text);
-        // A date may follow.
+        // Skip the optional date.
         let after = after.trim_start();
         let after = quoted(after).map_or(after, |(_, after)| after.trim_start());
         let Some(next) = after.strip_prefix(',') else {
@@ -53,7 +53,7 @@ fn parse(header: &str) -> Vec<String> {
     warnings
 }
 
-/// The text of the first entry, if it is for people, and what follows that text.
+/// Parses the first entry. Returns its text (only if non-empty and of code 299) and the remaining input.
 fn entry(header: &str) -> Option<(Option<String>, &str)> {
     let (code, rest) = header.split_once(' ')?;
     let (_, rest) = rest.split_once(' ')?;
@@ -62,8 +62,8 @@ fn entry(header: &str) -> Option<(Option<String>, &str)> {
     Some((is_told.then_some(text), rest))
 }
 
-/// A text in quotes, which escape with `\`, and what follows it. Control characters could move a
-/// terminal's cursor: they become spaces.
+/// Parses a quoted string with `\` escapes and returns it with the remaining input. Control characters become spaces,
+/// because they could move a terminal's cursor.
 fn quoted(text: &str) -> Option<(String, &str)> {
     let mut chars = text.strip_prefix('"')?.chars();
     let mut out = String::new();

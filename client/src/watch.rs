@@ -1,5 +1,5 @@
-//! List+watch as a state machine: Empty → Listed → Watching; 410 → Empty.
-//! Knows what it has shown so far only by a revision; never drops an event in silence.
+//! List+watch as a state machine: Empty → Listed → Watching, and back to Empty on 410 Gone. Tracks its position only by
+//! revision, and never skips events without emitting [`Event::Restarted`].
 
 use std::time::Duration;
 
@@ -15,31 +15,31 @@ use crate::options::ListOptions;
 use crate::request::{Request, collection_path};
 use crate::retry::{self, Backoff};
 
-/// How long one watch lasts before it is renewed, so that load spreads over the servers again.
+/// Duration of one watch request. Renewing watches lets load rebalance across the servers.
 const WATCH_SECONDS: u32 = 290;
 
-/// The longest wait after failures: a cluster that comes back is noticed within this.
+/// Maximum backoff, and so the longest delay in noticing that the cluster has recovered.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// Servers that have not heard of our revision for so long never will: the cluster was put back
-/// to an earlier state.
+/// If the servers stay behind the watcher's revision for this long, assume that the cluster was restored to an earlier
+/// state and list again.
 const BEHIND_MAX: Duration = Duration::from_secs(60);
 
 /// A watch that ends sooner than this and without an event counts as failed.
 const SHORT: Duration = Duration::from_secs(1);
 
-/// What has become known about a collection.
+/// A change to the watched collection.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// All objects that exist; what was known before and is not among them is gone.
+    /// The complete current list. Known objects that are missing from it have been deleted.
     Restarted(Vec<Value>),
     /// An object was created or changed.
     Applied(Value),
-    /// An object is gone; this was its last form.
+    /// An object was deleted; this is its last state.
     Deleted(Value),
 }
 
-/// Follows a collection over broken connections, lost servers and expired revisions.
+/// Watches a collection, recovering from broken connections, server failures and expired revisions.
 pub struct Watcher {
     client: Client,
     kind: Kind,
@@ -47,19 +47,19 @@ pub struct Watcher {
     options: ListOptions,
     accept: &'static str,
     state: State,
-    /// Not before this is the next request made.
+    /// Earliest time for the next request (backoff).
     not_before: Option<Instant>,
     backoff: Backoff,
-    /// Since when every server asked was behind our revision.
+    /// Since when every server tried has been behind the watcher's revision.
     behind: Option<Instant>,
 }
 
 enum State {
-    /// Nothing is known.
+    /// No revision yet; the next step lists the collection.
     Empty,
-    /// Everything up to a revision was told; no watch runs.
+    /// All events up to `revision` were delivered, and no watch is open.
     Listed { revision: String },
-    /// A watch runs; everything up to a revision was told.
+    /// A watch is open, and all events up to `revision` were delivered.
     Watching {
         revision: String,
         lines: Lines,
@@ -67,7 +67,7 @@ enum State {
     },
 }
 
-/// A line of a watch.
+/// One line of a watch response.
 #[derive(Deserialize)]
 struct Line {
     #[serde(rename = "type")]
@@ -76,7 +76,7 @@ struct Line {
 }
 
 impl Watcher {
-    /// A watcher of a kind in one namespace, or in all if that is `None`. Asks nothing yet.
+    /// Creates a watcher for a kind, in one namespace or (with `None`) in all. Sends no request yet.
     #[must_use]
     pub fn new(
         client: Client,
@@ -99,7 +99,7 @@ impl Watcher {
         }
     }
 
-    /// Begins at a revision instead of with everything: for those who have a list already.
+    /// Starts at a revision and skips the initial list. For callers that have already listed.
     #[must_use]
     pub fn from_revision(mut self, revision: impl Into<String>) -> Self {
         self.state = State::Listed {
@@ -108,19 +108,19 @@ impl Watcher {
         self
     }
 
-    /// Asks for the objects of events in another form, such as a table. For those who list by
-    /// themselves: a list that this watcher makes remains one of objects.
+    /// Requests event objects in another format, such as a table. For callers that do their own listing: this watcher's
+    /// lists still contain plain objects.
     #[must_use]
     pub fn accept(mut self, accept: &'static str) -> Self {
         self.accept = accept;
         self
     }
 
-    /// The next thing to know; waits for it as long as it takes. Cancel-safe.
+    /// Waits for the next event, without a timeout. Cancel-safe.
     ///
     /// # Errors
-    /// [`ClientError`] for what went wrong. The watcher remains usable: the next call goes on
-    /// where this one failed, after a wait that grows from failure to failure.
+    /// Any [`ClientError`]. The watcher remains usable: the next call resumes at the same revision after an exponential
+    /// backoff.
     pub async fn next(&mut self) -> Result<Event, ClientError> {
         loop {
             if let Some(instant) = self.not_before {
@@ -141,7 +141,7 @@ impl Watcher {
         }
     }
 
-    /// One step of the machine. The state moves on only when nothing is awaited any more.
+    /// Runs one step of the state machine. For cancel safety, the state changes only after the last `await`.
     async fn step(&mut self) -> Result<Option<Event>, ClientError> {
         match &mut self.state {
             State::Empty => {
@@ -177,7 +177,7 @@ impl Watcher {
                 Ok(Some(line)) => self.read(&line),
                 Ok(None) => {
                     if self.end() < SHORT {
-                        // This server had nothing to say: it is going, or lost its leader.
+                        // The watch ended almost at once: the server is probably shutting down or has lost its leader.
                         self.client.look_elsewhere();
                         self.wait();
                     }
@@ -223,12 +223,12 @@ impl Watcher {
         Ok(match line.kind.as_str() {
             "ADDED" | "MODIFIED" => Some(Event::Applied(line.object)),
             "DELETED" => Some(Event::Deleted(line.object)),
-            // A bookmark only moves the revision on; so would an event of a kind to come.
+            // Bookmarks and unknown event types only advance the revision.
             _ => None,
         })
     }
 
-    /// The server ends the watch with a `Status`.
+    /// Handles an `ERROR` event, whose `Status` ends the watch.
     fn fail(&mut self, object: Value) -> Result<Option<Event>, ClientError> {
         let status: Status = match serde_json::from_value(object) {
             Ok(status) => status,
@@ -251,8 +251,8 @@ impl Watcher {
         }
     }
 
-    /// No server has heard of our revision yet. They will, so that nothing need be listed again:
-    /// unless they have not for a long time.
+    /// Handles a server that has not reached the watcher's revision. Retries without listing again, until the servers
+    /// have been behind for [`BEHIND_MAX`].
     fn wait_for(&mut self, error: ClientError) -> Result<Option<Event>, ClientError> {
         let since = *self.behind.get_or_insert_with(Instant::now);
         if since.elapsed() >= BEHIND_MAX {
@@ -261,16 +261,16 @@ impl Watcher {
         Err(error)
     }
 
-    /// Begins afresh: the server no longer knows what happened since our revision.
+    /// Discards the revision, which the server cannot resume from, so that the next step lists again.
     fn forget(&mut self) -> Result<Option<Event>, ClientError> {
         self.state = State::Empty;
         self.behind = None;
-        // A server that calls every revision too old must not be asked in a tight loop.
+        // Back off, in case the server reports every revision as expired.
         self.wait();
         Ok(None)
     }
 
-    /// A watch is over; the next one goes on at its revision. Returns how long it lasted.
+    /// Closes the watch, keeping its revision for the next one. Returns how long it was open.
     fn end(&mut self) -> Duration {
         let State::Watching {
             revision, since, ..
@@ -292,7 +292,7 @@ impl Watcher {
     }
 }
 
-/// The revision of an object, or of the one in a table of one row.
+/// The `resourceVersion` of an object, or of the object in a one-row table.
 fn revision_of(object: &Value) -> &str {
     [
         "/metadata/resourceVersion",

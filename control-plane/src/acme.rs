@@ -1,8 +1,8 @@
-//! Certificates for Ingresses from an authority that speaks ACME (RFC 8555). `engine/src/plan/certificates.rs`
-//! says which ones are lacking; the leader orders them, one after the other. `instant-acme` speaks the protocol.
+//! Obtains certificates for Ingresses from an ACME server (RFC 8555), using `instant-acme`. The engine's `certificates`
+//! function lists the missing ones, and the leader orders them one at a time.
 //!
-//! Nodes have no part in that: a gateway only answers the authority's question whether a host is Skiff's,
-//! and gets the answer to it from the leader. The account's key never leaves the servers.
+//! Gateways only serve the challenge responses, which they get from the leader. The account key never leaves the
+//! servers.
 
 mod account;
 mod certificate;
@@ -32,10 +32,10 @@ use self::renewal::Checks;
 use self::settings::{Revision, Settings};
 use crate::network::gateways::Gateways;
 
-/// How soon somebody who asks for a certificate sees something happen.
+/// Interval between passes, which is also the longest delay before a new request is noticed.
 const PACE: Duration = Duration::from_secs(2);
 
-/// What an attempt depends on. Once something of it is changed, nobody has to wait for the next one.
+/// The inputs of an attempt. If any of them changes, the backoff after a failure is skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Circumstances {
     ingress: Uid,
@@ -44,7 +44,7 @@ struct Circumstances {
     has_gateway: bool,
 }
 
-/// An attempt that failed.
+/// Backoff state of a failed order.
 struct Failed {
     under: Circumstances,
     in_a_row: u32,
@@ -52,7 +52,7 @@ struct Failed {
     finalized: Option<Finalized>,
 }
 
-/// Tells orders apart: the Secret, the hosts and the Ingress.
+/// Identifies an order by its Secret, hosts and Ingress.
 type OrderKey = (Key, BTreeSet<String>, Key);
 
 fn order_key(lacking: &Lacking) -> OrderKey {
@@ -60,7 +60,7 @@ fn order_key(lacking: &Lacking) -> OrderKey {
     (lacking.secret.clone(), lacking.hosts.clone(), ingress)
 }
 
-/// What the leader remembers between passes.
+/// State of the certificate controller, kept in the leader's memory between passes.
 struct Controller {
     store: Store,
     gateways: Gateways,
@@ -68,7 +68,7 @@ struct Controller {
     checks: Checks,
 }
 
-/// Runs until it is dropped.
+/// Runs the certificate controller until the future is dropped.
 pub(crate) async fn run(store: Store, gateways: Gateways) {
     let mut controller = Controller {
         store,
@@ -89,7 +89,7 @@ impl Controller {
         let state = self.store.state();
         let directory = settings::directory(&state);
         let found = certificates(&state, directory.as_deref(), now());
-        // Before any order, which may replace the account.
+        // Record the issuers first, because an order may replace the account that they are read from.
         for stored in &found.current {
             if stored.directory.is_none()
                 && let Some(issuer) = account::directory(&state).or_else(|| directory.clone())
@@ -106,7 +106,7 @@ impl Controller {
         }
     }
 
-    /// Orders a certificate, unless the pause after a failure still lasts.
+    /// Orders a certificate, unless the order is still backing off after a failure.
     async fn attempt(&mut self, lacking: &Lacking) {
         let state = self.store.state();
         let under = Circumstances {
@@ -139,7 +139,7 @@ impl Controller {
         self.failed.insert(key, failed);
     }
 
-    /// Gets a certificate and puts it into its Secret.
+    /// Obtains a certificate and stores it in its Secret.
     async fn obtain(
         &mut self,
         lacking: &Lacking,
@@ -168,7 +168,7 @@ impl Controller {
         let Some((new, key)) = pair.filter(|(new, key)| new.public_key == key.public_key_raw())
         else {
             *finalized = None;
-            let why = "the authority's answer is not a certificate for the requested key";
+            let why = "the ACME server's response is not a certificate for the requested key";
             return Err(Failure::Other(why.to_owned()));
         };
         let issued = Issued {
@@ -192,10 +192,11 @@ impl Controller {
     }
 }
 
-/// Records the authority on a Secret of a version that did not, so that a later change of authority is noticed.
+/// Records the ACME directory on a Secret written by an older version, so that a later change of ACME server is
+/// detected.
 async fn mark_issuer(store: &Store, stored: &Stored, directory: &str) {
     if !write(store, |_, _| stored.with_directory(directory)).await {
-        tracing::debug!(secret = %stored.secret.key(), "the next pass records its authority");
+        tracing::debug!(secret = %stored.secret.key(), "cannot record the certificate's issuer; will retry");
     }
 }
 
@@ -207,7 +208,7 @@ fn complaint(lacking: &Lacking, why: &Failure, pause: Duration) -> String {
     let secret = &lacking.secret.name;
     let minutes = pause.as_secs().div_ceil(60);
     let meanwhile = if lacking.stored.is_some() {
-        "; the certificate that is there stays in use"
+        "; the current certificate stays in use"
     } else {
         ""
     };
@@ -229,13 +230,13 @@ async fn tell(store: &Store, lacking: &Lacking, message: &str, severity: Severit
     };
     let record = |state: &State, stamper: &mut Stamper| Some(event::record(state, &note, stamper));
     if !write(store, record).await {
-        tracing::warn!(message, "an event about a certificate was lost");
+        tracing::warn!(message, "cannot record a certificate event");
     }
 }
 
-/// Writes what is made of the state of now, again if somebody else was faster. Whether it is done.
+/// Builds a write from the current state and proposes it, retrying on conflict. Returns whether it was applied.
 async fn write(store: &Store, make: impl Fn(&State, &mut Stamper) -> Option<Write>) -> bool {
-    /// More than a few writers at once have none of these objects.
+    /// These objects have few concurrent writers, so a few attempts are enough.
     const ATTEMPTS: usize = 5;
     for _ in 0..ATTEMPTS {
         let mut stamper = Stamper::new(now(), rand::random());

@@ -1,5 +1,5 @@
-//! One request from this server to another, over TLS on the one port: joining, announcing, and what
-//! only the leader knows. Bounded in time and size; a failure says who did not answer.
+//! One-off HTTPS requests from this server to another: joining, announcing an address, and querying the leader. Each
+//! request has a timeout and a response size limit, and its errors name the other server.
 
 use std::io;
 use std::sync::Arc;
@@ -17,59 +17,59 @@ use skiff_api::{Reason, Status};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// How long a connection and its handshake may take.
+/// Timeout for connecting and the TLS handshake.
 const DIAL_MAX: Duration = Duration::from_secs(5);
-/// How long an answer may take: a change of members waits for a quorum of disks.
+/// Response timeout. A membership change waits for a quorum to write it to disk.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// A longer answer is not one: a list of servers and some keys are a few KB.
+/// Response size limit. A server list with some keys is only a few KB.
 const BODY_MAX: usize = 1 << 20;
 
-/// Why there is no answer.
+/// Failure of a request to another server.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
-    /// Nobody answers there.
+    /// The connection could not be established.
     #[error("cannot reach the server at {address}")]
     Unreachable {
-        /// Who was asked.
+        /// Address of the other server.
         address: String,
-        /// Why not.
+        /// The connection error.
         #[source]
         source: io::Error,
     },
-    /// The server's certificate is good, but not for the name that was dialled.
+    /// The server's certificate is trusted, but not valid for the host name that was dialed.
     #[error(
-        "the certificate of the server at {address} is not for that name; use another of its \
-         addresses, or start it with --advertise {address}"
+        "the certificate of the server at {address} is not valid for that name; use another of its \
+             addresses, or start it with --advertise {address}"
     )]
     Misnamed {
-        /// Who was asked.
+        /// Address of the other server.
         address: String,
     },
-    /// The server is not one of this cluster.
+    /// The server's certificate was not issued by this cluster's CA.
     #[error("the server at {address} does not belong to this cluster")]
     Stranger {
-        /// Who was asked.
+        /// Address of the other server.
         address: String,
-        /// What TLS says.
+        /// The TLS error.
         #[source]
         source: io::Error,
     },
-    /// The exchange broke off.
-    #[error("talk to the server at {address}")]
+    /// The request failed after the connection was established.
+    #[error("request to the server at {address} failed")]
     Broken {
-        /// Who was asked.
+        /// Address of the other server.
         address: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// The server says no.
+    /// The server returned an error status.
     #[error("{0}")]
     Refused(Box<Status>),
 }
 
 impl AskError {
-    /// Whether the same request may succeed later: the server is away, or has no leader yet.
+    /// Whether a retry may succeed, for example because the server is down or has no leader yet.
     #[must_use]
     pub fn is_passing(&self) -> bool {
         match self {
@@ -80,15 +80,15 @@ impl AskError {
     }
 }
 
-/// One request.
+/// A request to another server.
 pub(crate) struct Ask<'a> {
     /// `HOST:PORT` of the server.
     pub address: &'a str,
-    /// Whom to trust and what to show.
+    /// Trusted CAs and the client certificate.
     pub tls: Arc<rustls::ClientConfig>,
-    /// The path.
+    /// Request path.
     pub path: &'a str,
-    /// A join token.
+    /// Join token, sent as a bearer token.
     pub token: Option<&'a str>,
 }
 
@@ -173,7 +173,7 @@ impl Ask<'_> {
         tokio::pin!(exchange, connection);
         tokio::select! {
             answer = exchange.as_mut() => answer,
-            // It ends with the answer, or without one.
+            // The connection closed; the response may or may not have arrived.
             ended = connection => match ended {
                 Ok(()) => exchange.await,
                 Err(err) => Err(self.broken(err)),
@@ -184,14 +184,14 @@ impl Ask<'_> {
     fn refusal(&self, code: StatusCode, body: &[u8]) -> Status {
         let status = serde_json::from_slice::<Status>(body).ok();
         status.unwrap_or_else(|| {
-            let message = format!("the server at {} answered {code}", self.address);
+            let message = format!("the server at {} returned {code}", self.address);
             let mut status = Status::failure(Reason::InternalError, message);
             status.code = code.as_u16();
             status
         })
     }
 
-    /// Whether a handshake failed because of who the other side is.
+    /// Classifies a handshake failure as a wrong name, a foreign cluster or a connection error.
     fn no_handshake(&self, source: io::Error) -> AskError {
         use rustls::{CertificateError, Error};
         let address = self.address.to_owned();

@@ -1,5 +1,5 @@
-//! The audit log: one line of JSON for each change and each refused request, in the form of Kubernetes' audit
-//! events. The server that answers a request writes its line. A request never waits for the disk.
+//! The audit log: one JSON line, in Kubernetes' audit event format, for each change and each rejected request. The
+//! server that handles a request logs it. A request never waits for the disk.
 
 mod difference;
 mod event;
@@ -24,14 +24,14 @@ pub(crate) use event::DRY_RUN;
 use files::Log;
 use policy::Policy;
 
-/// What a server records, and how much of it is kept.
+/// Which requests a server audits, and how much of the log it retains.
 #[derive(Clone, Debug)]
 pub struct AuditConfig {
-    /// An `audit.k8s.io/v1` Policy, in the place of the default rules.
+    /// An `audit.k8s.io/v1` Policy that replaces the default rules.
     pub policy_file: Option<PathBuf>,
     /// The size at which a file is rotated.
     pub file_bytes: u64,
-    /// Rotated files that are kept of each log.
+    /// Number of rotated files to keep for each log.
     pub backups: u32,
 }
 
@@ -49,15 +49,15 @@ impl Default for AuditConfig {
 pub(crate) struct Audit {
     policy: Option<Policy>,
     allowed: Arc<Log>,
-    /// A log of its own: anybody can be refused, and must not push changes out by that.
+    /// Rejected requests have a separate log, so that anonymous clients cannot rotate changes out by flooding it.
     refused: Arc<Log>,
 }
 
 impl Audit {
-    /// The logs in `audit/` of a data directory.
+    /// Sets up the logs under `audit/` in the data directory.
     ///
     /// # Errors
-    /// What is wrong with the policy.
+    /// If the policy file is unreadable or invalid.
     pub(crate) fn new(data_dir: &Path, config: &AuditConfig) -> Result<Arc<Self>, String> {
         let policy = config
             .policy_file
@@ -73,15 +73,15 @@ impl Audit {
         }))
     }
 
-    /// Writes what waits. Blocks.
+    /// Writes all buffered lines to disk. Blocks.
     pub(crate) fn flush(&self) {
         self.allowed.flush();
         self.refused.flush();
     }
 }
 
-/// What is found out about a request on its way. It is written when the last handle goes, so also when the client
-/// has left before the answer.
+/// Handle to the audit record of a request, filled in while the request is processed. The record is logged at the
+/// latest when the last handle is dropped, which covers clients that disconnect before the response.
 #[derive(Clone, Default)]
 pub(crate) struct Entry(Option<Arc<Mutex<Record>>>);
 
@@ -95,22 +95,22 @@ struct Record {
     acting: Option<Identity>,
     about: Option<About>,
     is_allowed: bool,
-    /// Nothing is left to write: the line is written, or the leader writes it.
+    /// Set if this server must not log the request: it was logged already, or the leader logs it.
     is_done: bool,
-    /// What each object was, and what it is to become.
+    /// The old and new version of each changed object.
     changes: BTreeMap<Key, [Option<Object>; 2]>,
     remark: Option<String>,
 }
 
-/// What a request about objects asks for.
+/// The verb and target of a resource request.
 pub(crate) struct About {
-    /// Without a name.
+    /// The action, with its `name` unset.
     pub(crate) action: Action<'static>,
     pub(crate) namespace: Option<String>,
     pub(crate) name: Option<String>,
 }
 
-/// The words of a 401 or a 403, as an extension of the answer.
+/// Response extension that carries the message of a 401 or 403 to the audit log.
 #[derive(Clone)]
 pub(crate) struct Denial(pub(crate) String);
 
@@ -146,7 +146,7 @@ impl Gate for Arc<Audit> {
 }
 
 impl Entry {
-    /// The entry of a request.
+    /// Returns the audit entry attached to a request.
     pub(crate) fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_default()
     }
@@ -157,42 +157,42 @@ impl Entry {
         }
     }
 
-    /// Notes who has sent the request.
+    /// Records the authenticated user.
     pub(crate) fn sent_by(&self, user: &Identity) {
         self.with(|record| record.user = Some(user.clone()));
     }
 
-    /// Notes whom they impersonate.
+    /// Records the impersonated user.
     pub(crate) fn acting_as(&self, user: &Identity) {
         self.with(|record| record.acting = Some(user.clone()));
     }
 
-    /// Notes what is asked for.
+    /// Records the verb and target of the request.
     pub(crate) fn about(&self, about: About) {
         self.with(|record| record.about = Some(about));
     }
 
-    /// Notes that the head of the request is authorized.
+    /// Records that the request passed the first authorization check, before its body was read.
     pub(crate) fn allowed(&self) {
         self.with(|record| record.is_allowed = true);
     }
 
-    /// Notes whether another server answers the request.
+    /// Records whether the request was forwarded to another server, which then logs it.
     pub(crate) fn passed_on(&self, is_so: bool) {
         self.with(|record| record.is_done = is_so);
     }
 
-    /// Notes words about the answer.
+    /// Records the message for `responseStatus`.
     pub(crate) fn remark(&self, words: String) {
         self.with(|record| record.remark = Some(words));
     }
 
-    /// Notes a change that is about to be written.
+    /// Records a change that is about to be written.
     pub(crate) fn change(&self, change: Change<'_>) {
         self.with(|record| {
             let sides = match change {
                 Change::Create(new) => {
-                    // An earlier try had a name that was taken.
+                    // Discard earlier attempts, whose generated name was already in use.
                     record.changes.clear();
                     [None, Some(new)]
                 }

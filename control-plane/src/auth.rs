@@ -1,17 +1,16 @@
-//! Who asks, and whether they may. [`authorize`] is the one question for every request; what no list
-//! names is refused.
+//! Authorization. Every request goes through [`authorize`], which denies anything that is not explicitly allowed.
 //!
-//! | who | may | where it is listed |
+//! | caller | allowed | defined in |
 //! |---|---|---|
-//! | an administrator (`system:masters`) | everything | |
-//! | a user, a ServiceAccount | what roles grant | [`user`] |
-//! | a server | what servers ask of each other | [`paths`] |
-//! | a node | what its own pods and its own Node need | [`node`], [`paths`] |
-//! | a join token | join | [`paths`] |
-//! | nobody in particular | see that the server lives, its version, the CA's certificate | [`paths`] |
+//! | administrator (`system:masters`) | everything | |
+//! | user, ServiceAccount | what RBAC roles grant | [`user`] |
+//! | server | server-to-server routes | [`paths`] |
+//! | node | what its own pods and its own Node need | [`node`], [`paths`] |
+//! | join token | joining | [`paths`] |
+//! | anonymous | health checks, the version, the CA certificate | [`paths`] |
 //!
-//! A request about objects is looked at twice: its head before the body is read, and the change that
-//! it comes to before that is written.
+//! A resource request is checked twice: its attributes before the body is read, and the resulting change before it is
+//! written.
 
 mod gateway;
 mod guard;
@@ -36,56 +35,57 @@ pub(crate) use guard::{guard, permit, with_newest};
 
 use crate::token::Token;
 
-/// The name of a node's agent as a user.
+/// The user name of a node's agent.
 pub(crate) fn node_user(node: &str) -> String {
     format!("{NODE_PREFIX}{node}")
 }
 
-/// Who somebody is, as a certificate or a token says it. Cheap to clone: each request has one.
+/// An authenticated user, from a certificate or a token. Cheap to clone, since every request carries one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The user's name: a certificate's common name.
+    /// User name; for a certificate, its common name.
     pub user: Arc<str>,
-    /// All groups: a certificate's organisations, and `system:authenticated`.
+    /// All groups, including `system:authenticated`; for a certificate, its organizations.
     pub groups: Arc<[String]>,
 }
 
-/// The address of a client's connection, as the server saw it that took the connection.
+/// The client's IP address, as seen by the server that accepted the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Origin(pub IpAddr);
 
-/// Who asks: what a request proves of its sender.
+/// The credentials and origin of a request's sender.
 #[derive(Clone, Debug)]
 pub struct Who<'a> {
-    /// Known by a certificate or a token; for a forwarded request, by the word of the other server.
+    /// The identity from a certificate or token. For a forwarded request, the identity that the forwarding server
+    /// asserts.
     pub identity: Option<&'a Identity>,
-    /// Where a node's request came from.
+    /// Source address of a node's request.
     pub origin: Option<Origin>,
-    /// A join token that came along. Whether it is a good one is part of the question.
+    /// The join token sent with the request, not yet verified.
     pub token: Option<Token>,
-    /// The time: tokens expire.
+    /// The current time, for checking token expiry.
     pub now: Millis,
 }
 
-/// What is asked for.
+/// The operation to authorize.
 #[derive(Clone, Copy, Debug)]
 pub enum What<'a> {
-    /// A request about objects, as its head tells it.
+    /// A resource request, before its body is read.
     Objects(Attributes<'a>),
-    /// What a request about objects would change.
+    /// The change that a resource request would make.
     Change(Change<'a>),
-    /// What only roles can allow: in a namespace, or in the whole cluster for the empty name.
+    /// An action that only RBAC can allow, in the given namespace or cluster-wide if that is empty.
     Action(&'a str, Action<'a>),
-    /// A new token of a ServiceAccount, once the request's head is allowed.
+    /// Issuing a ServiceAccount token. Checked after the request's attributes were authorized.
     Token {
-        /// The account.
+        /// The ServiceAccount.
         account: &'a Object,
-        /// The object that the token ends with.
+        /// The object that the token is bound to. Deleting it invalidates the token.
         bound: Option<&'a Object>,
-        /// Who is to accept it; none for the API.
+        /// The token's audiences; empty for the API server.
         audiences: &'a [&'a str],
     },
-    /// A path that leads to no object.
+    /// A non-resource request.
     Path {
         /// The HTTP method.
         method: &'a str,
@@ -94,47 +94,47 @@ pub enum What<'a> {
     },
 }
 
-/// The head of a request about objects.
+/// The attributes of a resource request that are known before its body is read.
 #[derive(Clone, Copy, Debug)]
 pub struct Attributes<'a> {
     /// `get`, `list`, `watch`, `create`, `update`, `patch`, `delete`, `deletecollection`.
     pub verb: &'a str,
-    /// Of which kind.
+    /// The requested kind.
     pub kind: Kind,
-    /// The API group that the path names: Events are in two.
+    /// The API group in the path. It cannot be derived from the kind, because Events exist in two groups.
     pub group: &'a str,
-    /// Which part of it.
+    /// The requested subresource, if any.
     pub subresource: Option<Subresource>,
-    /// In which namespace; `None` for all, and for cluster-scoped kinds.
+    /// The namespace; `None` for all namespaces and for cluster-scoped kinds.
     pub namespace: Option<&'a str>,
-    /// Which object; `None` for a collection.
+    /// The object's name; `None` for a collection.
     pub name: Option<&'a str>,
-    /// The `spec.nodeName` that a field selector of a list or watch names.
+    /// The value of `spec.nodeName` in the field selector of a list or watch.
     pub node_selector: Option<&'a str>,
 }
 
-/// A change of one object that is about to be written.
+/// A change to one object that is about to be written.
 #[derive(Clone, Copy, Debug)]
 pub enum Change<'a> {
-    /// A new object.
+    /// An object is created.
     Create(&'a Object),
-    /// An object becomes another one.
+    /// An object is updated: the old version, then the new one.
     Update(&'a Object, &'a Object),
-    /// An object is deleted, or marked for it.
+    /// An object is deleted or marked for deletion.
     Delete(&'a Object),
 }
 
-/// Administrators, whatever roles there are.
+/// Group of administrators, who bypass RBAC.
 pub(crate) const MASTERS: &str = "system:masters";
-/// Servers, among themselves.
+/// Group of the cluster's servers.
 const SERVERS: &str = "system:servers";
 const NODES: &str = "system:nodes";
 const NODE_PREFIX: &str = "system:node:";
-/// Everybody who has shown who they are.
+/// Group of all authenticated users.
 pub(crate) const AUTHENTICATED: &str = "system:authenticated";
 
 impl Identity {
-    /// Somebody who has shown who they are.
+    /// Builds an identity and adds it to `system:authenticated`.
     pub(crate) fn authenticated<'a>(user: &str, groups: impl IntoIterator<Item = &'a str>) -> Self {
         let groups = groups
             .into_iter()
@@ -146,7 +146,7 @@ impl Identity {
         }
     }
 
-    /// Somebody who has not.
+    /// The identity of an unauthenticated caller.
     pub(crate) fn anonymous() -> Self {
         Self {
             user: "system:anonymous".into(),
@@ -154,7 +154,7 @@ impl Identity {
         }
     }
 
-    /// The same as roles see it.
+    /// This identity as an RBAC subject.
     pub(crate) fn subject(&self) -> Subject<'_> {
         Subject {
             user: &self.user,
@@ -162,7 +162,7 @@ impl Identity {
         }
     }
 
-    /// Whether roles grant an action. Nodes and servers have their lists, and no role adds to them.
+    /// Whether RBAC allows the action. Roles never apply to nodes and servers, which have fixed permissions.
     fn may(&self, namespace: &str, action: &Action<'_>, state: &State) -> bool {
         self.is_admin()
             || (!self.is_in(NODES)
@@ -185,7 +185,7 @@ impl Identity {
         Some(Self::authenticated(user, groups))
     }
 
-    /// A server that speaks for itself.
+    /// The identity of a server acting on its own behalf.
     #[must_use]
     pub(crate) fn server() -> Self {
         Self {
@@ -194,7 +194,7 @@ impl Identity {
         }
     }
 
-    /// The node that this is the agent of.
+    /// The node's name, if this identity is a node's agent.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         if !self.is_in(NODES) {
@@ -221,7 +221,7 @@ impl Identity {
 }
 
 impl<'a> Who<'a> {
-    /// Somebody whose certificate is all that matters.
+    /// A caller with only an identity: no source address and no join token.
     #[must_use]
     pub const fn known(identity: &'a Identity) -> Self {
         Self {
@@ -232,7 +232,7 @@ impl<'a> Who<'a> {
         }
     }
 
-    /// Who sent a request.
+    /// Extracts the caller from a request.
     #[must_use]
     pub fn of(request: &'a Parts, now: Millis) -> Self {
         let is_ours = request.uri.path().starts_with("/skiff/");
@@ -247,18 +247,17 @@ impl<'a> Who<'a> {
     }
 }
 
-/// The token that came along.
+/// The bearer token in the `Authorization` header.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
-/// Refuses what somebody may not do.
+/// Checks whether the caller may perform the operation.
 ///
 /// # Errors
-/// A 403 `Status` worded as Kubernetes does; 401 if nobody is known to ask, or the join token is not
-/// a good one.
+/// A 403 `Status` in Kubernetes' wording, or a 401 if the caller is unauthenticated or the join token is invalid.
 pub fn authorize(who: &Who<'_>, what: &What<'_>, state: &State) -> Result<(), Status> {
     if let What::Path { method, path } = *what {
         return paths::authorize(who, method, path, state);
@@ -292,14 +291,14 @@ pub fn authorize(who: &Who<'_>, what: &What<'_>, state: &State) -> Result<(), St
     }
 }
 
-/// The answer to a request without an identity.
+/// The 401 response to an unauthenticated request.
 #[must_use]
 pub fn unauthorized() -> Status {
     Status::failure(Reason::Unauthorized, "Unauthorized")
 }
 
 impl Change<'_> {
-    /// The object that changes.
+    /// Key of the changed object.
     pub(crate) fn key(&self) -> &Key {
         match self {
             Self::Create(object) | Self::Update(object, _) | Self::Delete(object) => object.key(),
@@ -308,7 +307,7 @@ impl Change<'_> {
 }
 
 impl<'a> Attributes<'a> {
-    /// The request in the words of roles.
+    /// This request as an RBAC action.
     pub(crate) fn action(&self) -> Action<'a> {
         let info = self.kind.info();
         Action {
@@ -317,7 +316,7 @@ impl<'a> Attributes<'a> {
         }
     }
 
-    /// The namespace whose bindings count. A Namespace is in itself.
+    /// The namespace whose RoleBindings apply. For a Namespace object, that is the namespace itself.
     fn place(&self) -> &'a str {
         let itself = self.name.filter(|_| self.kind == Kind::Namespace);
         self.namespace.or(itself).unwrap_or("")

@@ -1,5 +1,5 @@
-//! Finds out who sends a request: a user by the record of a certificate, a ServiceAccount or an OIDC user by a
-//! token, and whom they act as. Each server that a request passes does so by itself.
+//! Authentication: identifies users by certificate and user record, ServiceAccounts and OIDC users by token, and
+//! applies impersonation. Each server that a request passes through authenticates it again.
 
 pub(crate) mod account;
 mod credential;
@@ -33,18 +33,18 @@ pub(crate) use jwt::BYTES_MAX as TOKEN_BYTES_MAX;
 use jwt::Jwt;
 use oidc::Oidc;
 
-/// How a request has come by its [`Identity`]. It has none of these if a certificate says it all.
+/// How a request's [`Identity`] was established. Absent if the certificate alone determines the identity.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// What the client's certificate says, for the leader.
+    /// The identity in the client certificate, which is passed on when the request is forwarded to the leader.
     pub(crate) shown: Option<Identity>,
-    /// Who sends the request.
+    /// The authenticated sender.
     pub(crate) real: Arc<Credential>,
-    /// Whom they act as; mostly the same.
+    /// The impersonated user, or the same as `real` without impersonation.
     pub(crate) acting: Arc<Credential>,
 }
 
-/// Marks the answer to a request with a valid token: its connection is no stranger's.
+/// Response extension that marks a request with a valid token, so that its connection counts as authenticated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Recognized;
 
@@ -59,7 +59,7 @@ pub(crate) struct Authenticator {
 }
 
 impl Gate for Authenticator {
-    /// What an accepted token proves.
+    /// The credential, if the request was authenticated by a token.
     type Held = Option<Arc<Credential>>;
 
     async fn pass(&self, request: Request) -> Result<(Request, Self::Held), Response> {
@@ -86,7 +86,7 @@ impl Gate for Authenticator {
 }
 
 impl Authenticator {
-    /// The authenticator of a cluster with these CAs.
+    /// Creates an authenticator that trusts the given CAs.
     pub(crate) fn new(
         store: Store,
         authorities: watch::Receiver<Arc<Authorities>>,
@@ -101,19 +101,19 @@ impl Authenticator {
         }
     }
 
-    /// One with a CA of its own.
+    /// Creates an authenticator with a fresh CA.
     #[cfg(test)]
     pub(crate) fn of_test(store: &Store) -> Self {
         let pki = crate::pki::Pki::open(tempfile::tempdir().unwrap().path(), &Default::default());
         Self::new(store.clone(), pki.unwrap().follow_authorities(), None)
     }
 
-    /// The CAs as they are now.
+    /// The currently trusted CAs.
     pub(crate) fn authorities(&self) -> Arc<Authorities> {
         Arc::clone(&self.authorities.borrow())
     }
 
-    /// Gives a request its [`Identity`] and its [`Caller`]; returns the credential if it is a token.
+    /// Attaches the [`Identity`] and [`Caller`] to a request. Returns the credential if it came from a token.
     async fn identify(&self, parts: &mut Parts) -> Result<Option<Arc<Credential>>, Refused> {
         let shown = parts.extensions.remove::<Identity>();
         let real = match (&shown, bearer(&parts.headers)) {
@@ -122,7 +122,7 @@ impl Authenticator {
             }
             (None, Some(token)) if jwt::may_be(token) => self.of_token(token).await?,
             (None, _) if impersonation::is_asked(&parts.headers) => {
-                return Err(unauthorized("nobody is known to impersonate"));
+                return Err(unauthorized("impersonation requires an authenticated user"));
             }
             (None, _) => return Ok(None),
         };
@@ -136,7 +136,7 @@ impl Authenticator {
             if parts.uri.path().starts_with("/skiff/") {
                 return Err(refuse(
                     Reason::Forbidden,
-                    "paths below /skiff/ take no impersonation",
+                    "impersonation is not supported for paths under /skiff/",
                 ));
             }
             with_newest(&self.store, |state| wanted.check(&real.identity, state)).await?;
@@ -174,12 +174,12 @@ impl Authenticator {
         Ok(user)
     }
 
-    /// What a token proves to the API.
+    /// Authenticates a bearer token for the API server's audiences, using the cache.
     ///
     /// # Errors
     /// 401 with the reason.
     pub(crate) async fn of_token(&self, token: &str) -> Result<Arc<Credential>, Refused> {
-        // Both only grow: any change of keys makes another sum.
+        // Both counters only grow, so any key change gives a new cache version.
         let version =
             self.authorities.borrow().step() + self.oidc.as_ref().map_or(0, |oidc| oidc.epoch());
         let credential = match self.tokens.get(token, version) {
@@ -193,7 +193,7 @@ impl Authenticator {
         Ok(credential)
     }
 
-    /// What a token proves to one of some audiences, and to which of them.
+    /// Verifies a token. Returns its credential and the members of `audiences` that it is valid for.
     ///
     /// # Errors
     /// 401 with the reason.
@@ -204,7 +204,7 @@ impl Authenticator {
     ) -> Result<(Credential, Vec<&'a str>), Refused> {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(unauthorized(&format!(
-                "the bearer token is longer than {} KiB; have its issuer send fewer groups",
+                "the bearer token is longer than {} KiB; configure its issuer to send fewer groups",
                 TOKEN_BYTES_MAX >> 10
             )));
         }
@@ -229,7 +229,7 @@ impl Authenticator {
         Ok((credential, shared))
     }
 
-    /// Whether the sender of a long request is still who they were, expiry apart.
+    /// Whether the credential and impersonation of a long-running request are still valid. Expiry is ignored.
     pub(crate) fn upholds(&self, caller: &Caller, headers: &HeaderMap, state: &State) -> bool {
         let real = &caller.real;
         let is_trusted =

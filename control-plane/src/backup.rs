@@ -1,6 +1,6 @@
-//! A backup of the control plane: `GET /skiff/v1/cluster/backup` streams one state, consistent and
-//! up to date, while writes go on. The client pulls; nothing is made before it is asked for.
-//! Reading it again, and what a file holds: `file`.
+//! Control plane backups. `GET /skiff/v1/cluster/backup` streams a consistent, up-to-date snapshot of the state while
+//! writes continue. Chunks are produced only as the client reads them. The `file` module defines the format and its
+//! reader.
 
 use std::io;
 use std::sync::Arc;
@@ -28,24 +28,24 @@ mod sealed;
 
 pub use file::{Backup, BackupError, Header, Keys, Reader, Sealed};
 
-/// Where a backup is asked for.
+/// Path of the backup route.
 pub const PATH: &str = "/skiff/v1/cluster/backup";
-/// The query that asks for the keys, too.
+/// Query string that includes the CA's certificate and key in the backup.
 pub const WITH_KEYS: &str = "keys=true";
-/// Backups that are streamed at once: each holds on to the state that it began with.
+/// Maximum number of concurrent backups. Each keeps its snapshot of the state in memory.
 const STREAMS_MAX: usize = 4;
-/// Seconds after which a refused backup may be asked for again.
+/// `Retry-After` for a rejected backup request.
 const RETRY_SECONDS: u32 = 5;
 const MEDIA: HeaderValue = HeaderValue::from_static("application/octet-stream");
 
-/// What backing up needs.
+/// Shared state of the backup route.
 struct Backups {
     store: Store,
     pki: Arc<Pki>,
     places: Arc<Semaphore>,
 }
 
-/// The route. Each request brings its [`Identity`] as an extension.
+/// The backup route. Requests carry their [`Identity`] as an extension.
 pub fn router(store: Store, pki: Arc<Pki>) -> Router {
     let places = Arc::new(Semaphore::new(STREAMS_MAX));
     let backups = Backups { store, pki, places };
@@ -67,18 +67,18 @@ async fn answer(
 async fn begin(backups: &Backups, user: &str, query: Option<&str>) -> Result<Response, Refused> {
     let with_keys = wants_keys(query)?;
     let place = backups.places.clone().try_acquire_owned().map_err(|_| {
-        let message = "too many backups are being taken";
+        let message = "too many backups are in progress";
         let busy = Status::failure(Reason::TooManyRequests, message);
         retry_after(busy, RETRY_SECONDS)
     })?;
-    // Whatever was acknowledged before the request is in the state from here on.
+    // After this read, the state includes every write acknowledged before the request.
     backups.store.read().await.map_err(|err| {
         let lost = Status::failure(Reason::ServiceUnavailable, err.to_string());
         retry_after(lost, RETRY_SECONDS)
     })?;
     let at = backups.store.state_at();
     let revision = at.mark.revision;
-    tracing::info!(user, with_keys, revision, "a backup is taken");
+    tracing::info!(user, with_keys, revision, "starting a backup");
     let pieces = backups.pieces(with_keys, &at).map_err(|err| {
         let failed = format!("the backup cannot be encrypted: {err}");
         refuse(Reason::InternalError, failed)
@@ -92,7 +92,7 @@ fn wants_keys(query: Option<&str>) -> Result<bool, Refused> {
         "" => Ok(false),
         WITH_KEYS => Ok(true),
         other => {
-            let message = format!("{other:?} is not known here; the one query is {WITH_KEYS}");
+            let message = format!("unknown query {other:?}; only {WITH_KEYS} is supported");
             Err(refuse(Reason::BadRequest, message))
         }
     }
@@ -127,13 +127,13 @@ impl Backups {
     }
 }
 
-/// The file, piece by piece, each made when the one before was taken.
+/// Streams the file, producing each chunk only after the previous one was consumed.
 fn stream_of(
     pieces: impl Iterator<Item = Bytes> + Send,
     place: OwnedSemaphorePermit,
 ) -> impl stream::Stream<Item = Result<Bytes, std::convert::Infallible>> + Send {
     stream::unfold((pieces, place), async |(mut pieces, place)| {
-        // Making a piece takes a fraction of a millisecond; others on this thread go first.
+        // Each chunk takes a fraction of a millisecond of CPU, so let other tasks on this thread run first.
         tokio::task::yield_now().await;
         let piece = pieces.next()?;
         Some((Ok(piece), (pieces, place)))

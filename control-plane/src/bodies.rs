@@ -1,6 +1,5 @@
-//! Takes in the bodies of requests before anything else looks at them. Who sends is asked first; then a
-//! body has a size, a time, and a part of the memory, so that nobody fills it and nobody takes it from
-//! others.
+//! Reads request bodies into memory after authentication and before any handler runs. Each body has a size limit, a
+//! timeout and a share of a memory budget, so that no client can exhaust memory or starve other clients.
 
 mod room;
 
@@ -24,18 +23,18 @@ use crate::http::body::{self, BODY_MAX};
 use crate::http::reply::{self, Refused, retry_after};
 use room::{Part, Room};
 
-/// How long a client may take to send its body.
+/// Timeout for receiving a request body.
 const WAIT: Duration = Duration::from_secs(60);
-/// The same for a stranger, who only has to send a request to join.
+/// Body timeout for unauthenticated clients, which only send join requests.
 const STRANGER_WAIT: Duration = Duration::from_secs(10);
-/// Such a request is a certificate's text and some names.
+/// Body size limit for unauthenticated clients. A join request holds only a certificate request and some names.
 const STRANGER_BYTES_MAX: usize = 64 << 10;
-/// Strangers that send at once; more get 429.
+/// Maximum number of concurrent unauthenticated uploads; further ones get 429.
 const STRANGERS_MAX: usize = 64;
-/// Seconds after which a client may try again.
+/// `Retry-After` of those 429 responses.
 const RETRY_SECONDS: u32 = 1;
 
-/// Takes in bodies: whatever is behind it finds whole ones.
+/// Middleware that buffers request bodies, so that later stages always see a complete body.
 pub(crate) struct Intake {
     store: Store,
     room: Arc<Room>,
@@ -55,7 +54,7 @@ impl Gate for Intake {
 }
 
 impl Intake {
-    /// The intake of a server with this store.
+    /// Creates the middleware. The store is used to verify join tokens.
     pub(crate) fn new(store: Store) -> Self {
         Self {
             store,
@@ -69,7 +68,7 @@ impl Intake {
         let reads = matches!(parts.method, Method::GET | Method::HEAD);
         let (body, part) = match parts.extensions.get::<Identity>() {
             Some(who) => self.of_client(who, body).await?,
-            // No handler reads it, and nobody waits for it.
+            // No handler reads this body, so skip it instead of waiting for it.
             None if reads => (Bytes::new(), None),
             None => (self.of_stranger(&parts, body).await?, None),
         };
@@ -85,19 +84,19 @@ impl Intake {
             .size_hint()
             .upper()
             .and_then(|most| most.try_into().ok());
-        // One that does not say how long it is takes room for the longest.
+        // A body of unknown length reserves the maximum size.
         let most = most.unwrap_or(BODY_MAX).min(BODY_MAX);
         let part = Room::take(&self.room, &who.user, most);
-        let mut part = part.ok_or_else(|| crowded("too many large requests are under way"))?;
+        let mut part = part.ok_or_else(|| crowded("too many large requests are in progress"))?;
         let body = body::read_within(body, BODY_MAX, WAIT).await?;
         part.keep(body.len());
         Ok((body, Some(part)))
     }
 
-    /// A stranger has nothing to send but a request to join, with a token.
+    /// Reads the body of an unauthenticated request, once its join token has been verified.
     async fn of_stranger(&self, parts: &Parts, body: Body) -> Result<Bytes, Refused> {
         let turn = self.strangers.try_acquire();
-        let _turn = turn.map_err(|_| crowded("too many requests to join are under way"))?;
+        let _turn = turn.map_err(|_| crowded("too many join requests are in progress"))?;
         let who = Who::of(parts, jiff::Timestamp::now().into());
         let (method, path) = (parts.method.as_str(), parts.uri.path());
         permit(&self.store, &who, &What::Path { method, path }).await?;

@@ -1,5 +1,5 @@
-//! What a new cluster starts with: the system's namespaces, tokens for agents and servers, the list
-//! of servers with the first one in it, and what the network begins with.
+//! Creates the initial objects of a cluster: system namespaces, join tokens for agents and servers, the member list,
+//! built-in roles and the network settings.
 
 pub(crate) mod network;
 
@@ -21,23 +21,23 @@ use crate::pki::{Pki, PkiError};
 use crate::token::{self, Terms, Token, Usage, expiry};
 
 const NAMESPACES: [&str; 4] = ["default", "kube-node-lease", "kube-public", "kube-system"];
-/// The tokens in a data directory are replaced daily: so much of their life is left then, so that one
-/// that is read from there is good for some hours at least.
+/// A token in the data directory is replaced when this much of its lifetime remains, which happens daily. A token read
+/// from there is therefore always valid for hours.
 const TOKEN_LEFT: Duration = Duration::from_secs(12 * 3600);
 const TOKEN_LIFE: Duration = Duration::from_secs(36 * 3600);
 
 /// Why the cluster could not be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The write was refused.
-    #[error("write the system's objects")]
+    /// The write failed.
+    #[error("cannot write the system objects")]
     Propose(#[source] ProposeError),
     /// A token's file cannot be read or written.
-    #[error("write the tokens for agents and servers")]
+    #[error("cannot write the join token files")]
     TokenFile(#[source] PkiError),
 }
 
-/// The texts of one token of each kind.
+/// One agent join token and one server join token.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Tokens {
     agent: String,
@@ -45,7 +45,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// Writes them into a data directory.
+    /// Writes the tokens to the data directory.
     ///
     /// # Errors
     /// [`PkiError::File`].
@@ -55,7 +55,7 @@ impl Tokens {
     }
 }
 
-/// New tokens for the data directory of a server, and the writes that make them known.
+/// Generates join tokens for a server's data directory, and the writes that register them in the cluster.
 pub(crate) fn new_tokens(
     server: &str,
     ca_hash: &str,
@@ -76,17 +76,17 @@ pub(crate) fn new_tokens(
     (Tokens { agent, server }, writes)
 }
 
-/// Whether a data directory has tokens that the state knows and that last.
+/// Whether the data directory has both join tokens, and they are registered and not about to expire.
 pub(crate) fn has_tokens(dir: &Path, ca_hash: &str, state: &State, now: Millis) -> bool {
     let mut usages = [Usage::Agent, Usage::Server].into_iter();
     usages.all(|usage| is_good(dir, usage, ca_hash, state, now))
 }
 
-/// Creates what is missing; on the leader. Safe to repeat: a conflict means that somebody was
-/// faster.
+/// Creates the initial objects that are missing. Runs on the leader. Idempotent: a conflict only means that another
+/// writer was first.
 ///
 /// # Errors
-/// [`BootstrapError`] by the step that failed.
+/// [`BootstrapError`] for the step that failed.
 pub async fn ensure(
     store: &Store,
     dir: &Path,
@@ -122,12 +122,12 @@ pub async fn ensure(
     propose(store, writes).await
 }
 
-/// The built-in roles and PriorityClasses, the first StorageClass, and the CAs that pods trust.
+/// Writes for the built-in roles and PriorityClasses, the initial StorageClass, and the CA bundle that pods trust.
 fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     let mut writes = rbac::built_in(state, stamper);
     writes.extend(skiff_engine::priority::built_in(state, stamper));
     writes.extend(skiff_engine::volume::first_class(state, stamper));
-    // While a cluster is upgraded some server may not know roles yet.
+    // During an upgrade, some servers may not support these kinds yet.
     let written = write_format(&crate::members::of(state));
     writes.retain(|write| write.format() <= written);
     writes.extend(service_account::publish_trust(
@@ -138,7 +138,7 @@ fn access(state: &State, pki: &Pki, stamper: &mut Stamper) -> Vec<Write> {
     writes
 }
 
-/// Keeps the service that stands for the API servers, the built-in roles and the published CAs; on the leader.
+/// Reconciles the `kubernetes` Service, the built-in roles and the published CA bundle. Runs on the leader.
 ///
 /// # Errors
 /// [`BootstrapError::Propose`].
@@ -152,7 +152,7 @@ pub(crate) async fn keep(store: &Store, pki: &Pki, given: &Settings) -> Result<(
     propose(store, writes).await
 }
 
-/// Makes the level that this server was told that of namespaces without a label; on the leader.
+/// Stores this server's configured Pod Security level as the default for unlabeled namespaces. Runs on the leader.
 ///
 /// # Errors
 /// [`BootstrapError::Propose`].
@@ -181,7 +181,7 @@ async fn propose(store: &Store, writes: Vec<Write>) -> Result<(), BootstrapError
         .count();
     tracing::info!(
         written = outcomes.len() - refused,
-        "the system's objects are there"
+        "wrote the system objects"
     );
     Ok(())
 }
@@ -200,7 +200,7 @@ fn save(dir: &Path, usage: Usage, text: &str) -> Result<(), PkiError> {
     )?)
 }
 
-/// Whether the file holds a token that the state knows, with hours of its life before it.
+/// Whether the token file holds a registered token with more than `TOKEN_LEFT` of its lifetime remaining.
 fn is_good(dir: &Path, usage: Usage, ca_hash: &str, state: &State, now: Millis) -> bool {
     let text = std::fs::read_to_string(dir.join(usage.file()));
     let Some(token) = text.ok().and_then(|text| Token::parse(&text)) else {

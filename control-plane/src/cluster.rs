@@ -1,6 +1,5 @@
-//! The servers as a cluster, over HTTP: `/skiff/v1/servers…` for servers and agents,
-//! `/skiff/v1/cluster/…` for administrators. What is decided is decided in `members`; here it is
-//! asked for and done, one change at a time.
+//! HTTP API for cluster membership: `/skiff/v1/servers…` for servers and agents, `/skiff/v1/cluster/…` for
+//! administrators. The `members` module makes the decisions; this module carries them out, one change at a time.
 
 use std::sync::Arc;
 
@@ -30,31 +29,31 @@ mod users;
 pub(crate) use join::{ANNOUNCE, Announcement, JOIN, JoinAnswer, Lacking, TOKENS};
 pub use reconcile::run;
 
-/// How often a guarded write of the list is tried before the caller has to.
+/// Attempts at a guarded write of the member list before the conflict is returned to the caller.
 const ATTEMPTS_MAX: usize = 5;
-/// Seconds after which a server without a leader may be asked again.
+/// `Retry-After` for requests that failed temporarily, for example without a leader.
 const RETRY_SECONDS: u32 = 1;
 
-/// What the servers of a cluster do with each other. Cheap to clone.
+/// Handle for membership operations and server-to-server requests. Cheap to clone.
 #[derive(Clone)]
 pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     store: Store,
     pki: Arc<Pki>,
-    /// How this server dials others.
+    /// TLS configuration for connecting to other servers.
     tls: Arc<rustls::ClientConfig>,
-    /// The voters with which the raft group began.
+    /// The initial voters of the Raft group.
     founders: Vec<u64>,
-    /// Held while the members are changed: the loop and the requests take turns.
+    /// Held during a membership change, to serialize the reconcile loop and request handlers.
     changing: Mutex<()>,
 }
 
-/// Who asks, if anybody is known.
+/// The caller's identity, if the request is authenticated.
 type Who = Option<Extension<Identity>>;
 
 impl Cluster {
-    /// The cluster of a store. `founders` are the voters with which its raft group began.
+    /// Creates the handle. `founders` are the initial voters of the Raft group.
     #[must_use]
     pub fn new(
         store: &Store,
@@ -71,7 +70,7 @@ impl Cluster {
         }))
     }
 
-    /// The routes.
+    /// The membership routes.
     pub fn router(&self) -> Router {
         Router::new()
             .route("/skiff/v1/servers", get(status::servers))
@@ -97,12 +96,12 @@ impl Cluster {
         &self.0.store
     }
 
-    /// The keys of this server.
+    /// This server's keys and certificates.
     pub(crate) fn pki(&self) -> &Arc<Pki> {
         &self.0.pki
     }
 
-    /// Refuses what only the leader can do.
+    /// Fails unless this server is the leader.
     fn must_lead(&self) -> Result<(), Status> {
         if self.0.store.is_leader() {
             return Ok(());
@@ -110,20 +109,20 @@ impl Cluster {
         Err(not_leading(self.leader().map(|leader| leader.address)))
     }
 
-    /// The leader as this server knows it.
+    /// The current leader, as far as this server knows.
     fn leader(&self) -> Option<Member> {
         let leader = self.0.store.status().leader?;
         crate::members::of(&self.0.store.state()).remove(&leader)
     }
 
-    /// The list and the group as they are now; the leader's.
+    /// The up-to-date member list and the Raft status. Meant for the leader.
     async fn view(&self) -> Result<(List, RaftStatus), Status> {
         let state = self.0.store.read().await;
         let state = state.map_err(|err| retry(Reason::ServiceUnavailable, err.to_string()))?;
         Ok((List::read(&state), self.0.store.status()))
     }
 
-    /// Replaces the list by what `decide` makes of it, again if somebody else was faster.
+    /// Replaces the member list with the result of `decide`, retrying on conflict.
     async fn change_list<T>(
         &self,
         decide: impl Fn(&List, &RaftStatus) -> Result<(Members, T), Status>,
@@ -138,7 +137,7 @@ impl Cluster {
                 return Ok(decided);
             }
         }
-        let why = "the list of servers changed at the same time; try again";
+        let why = "the server list was changed concurrently; try again";
         Err(retry(Reason::ServiceUnavailable, why.to_owned()))
     }
 
@@ -164,7 +163,7 @@ impl Cluster {
         Ok(outcomes.iter().all(done))
     }
 
-    /// Asks another server in this server's name.
+    /// Prepares a request to another server, authenticated with this server's certificate.
     pub(crate) fn ask<'a>(&self, address: &'a str, path: &'a str) -> Ask<'a> {
         Ask {
             address,
@@ -183,12 +182,12 @@ fn now() -> Millis {
     jiff::Timestamp::now().into()
 }
 
-/// What is asked for cannot be done as things are.
+/// A 409 for a request that is not possible in the current state.
 fn refuse(why: impl Into<String>) -> Status {
     Status::failure(Reason::Conflict, why)
 }
 
-/// Nothing was done, and trying again makes sense.
+/// A failure with `Retry-After`, for a request that had no effect and can be retried.
 fn retry(reason: Reason, why: String) -> Status {
     let mut status = Status::failure(reason, why);
     status.details.get_or_insert_default().retry_after_seconds = Some(RETRY_SECONDS);
@@ -197,8 +196,10 @@ fn retry(reason: Reason, why: String) -> Status {
 
 fn not_leading(leader: Option<String>) -> Status {
     let why = match leader {
-        Some(address) => format!("this server does not lead the cluster; ask https://{address}"),
-        None => "the cluster has no leader now".to_owned(),
+        Some(address) => {
+            format!("this server is not the leader; send the request to https://{address}")
+        }
+        None => "the cluster currently has no leader".to_owned(),
     };
     retry(Reason::ServiceUnavailable, why)
 }
@@ -223,7 +224,7 @@ fn not_transferred(err: &TransferError) -> Status {
     }
 }
 
-/// What another server answered, or why it did not.
+/// Converts a failed request to another server into a `Status`.
 fn not_answered(err: AskError) -> Status {
     match err {
         AskError::Refused(status) => *status,

@@ -1,6 +1,6 @@
-//! Whether the certificate that a node shows is still good: there is a Node of its name, and the
-//! name belongs to the certificate's key. So whoever deletes a Node locks out everybody who has its
-//! certificate. [`warden`] asks this of every request and of every open connection.
+//! Revocation of node certificates. A node's certificate is valid only while a Node of that name exists and is bound to
+//! the certificate's key, so deleting a Node revokes its certificates. [`warden`] checks this for every request and
+//! every open connection.
 
 pub(crate) mod warden;
 
@@ -15,22 +15,22 @@ use crate::auth::Identity;
 use crate::join::AGENT_ID;
 use crate::pki::sha256_hex;
 
-/// The servers' format since which they write down whose key a node's name belongs to. While older
-/// ones may still renew a certificate, names that belong to nobody yet stay so.
+/// First format version in which servers record each node's public key. Unbound node names stay unbound while older
+/// servers exist, because those renew certificates without recording the key.
 pub(crate) const KEPT_SINCE: u16 = 3;
 
-/// The SHA-256 of a public key (its DER, algorithm included), in hex.
+/// Hex SHA-256 of a public key's DER encoding, including the algorithm.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KeyHash(Arc<str>);
 
 impl KeyHash {
-    /// The hash of a public key in DER.
+    /// Hashes a DER-encoded public key.
     #[must_use]
     pub(crate) fn of(public_key: &[u8]) -> Self {
         Self(sha256_hex(public_key).into())
     }
 
-    /// Reads the hex text.
+    /// Parses a hash from hex.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let is_hash = text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         is_hash.then(|| Self(text.into()))
@@ -43,19 +43,19 @@ impl fmt::Display for KeyHash {
     }
 }
 
-/// What a client's certificate says.
+/// The relevant fields of a client certificate.
 #[derive(Clone, Debug)]
 pub(crate) struct Presented {
     pub(crate) identity: Identity,
     pub(crate) key: KeyHash,
-    /// The CA that has signed it, by its name in DER.
+    /// The DER-encoded name of the issuing CA.
     pub(crate) issuer: Box<[u8]>,
-    /// When its time is over.
+    /// When the certificate expires.
     pub(crate) until: Millis,
 }
 
 impl Presented {
-    /// Reads a certificate that was verified against our CA.
+    /// Parses a certificate that was already verified against the cluster's CA.
     pub(crate) fn read(der: &[u8]) -> Option<Self> {
         let (_, x509) = x509_parser::parse_x509_certificate(der).ok()?;
         let until = x509.validity().not_after.timestamp();
@@ -67,22 +67,22 @@ impl Presented {
         })
     }
 
-    /// Whether its time is over, by this machine's clock.
+    /// Whether the certificate has expired, by this machine's clock.
     pub(crate) fn has_expired(&self) -> bool {
         self.until <= Millis::from(jiff::Timestamp::now())
     }
 }
 
-/// What the cluster holds of a key that speaks for a node.
+/// Whether a key is valid for a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     Good,
-    /// The node is from before names belonged to keys.
+    /// The Node was created by a version that did not bind node names to keys.
     Unclaimed,
     Refused(Refusal),
 }
 
-/// Whether this key may speak for the node; without one, another server has looked at the key.
+/// Checks whether `key` may act as the node. `key` is `None` if another server has already checked it.
 pub(crate) fn standing(node: &str, key: Option<&KeyHash>, state: &State) -> Standing {
     let found = state.get(&Key::cluster(Kind::Node, node));
     let Some(found) = found.filter(|found| found.meta().deletion.is_none()) else {
@@ -91,7 +91,8 @@ pub(crate) fn standing(node: &str, key: Option<&KeyHash>, state: &State) -> Stan
     let keys = found.node().map_or(&[][..], |node| &node.public_keys);
     match key {
         _ if keys.is_empty() && has_agent(found) => Standing::Unclaimed,
-        // Made by hand for a machine that is yet to join: no certificate from before is good for it.
+        // The Node was created manually for a machine that has not joined yet, so no existing certificate is valid for
+        // it.
         _ if keys.is_empty() => Standing::Refused(Refusal::Removed),
         Some(key) if !keys.iter().any(|known| **known == *key.0) => {
             Standing::Refused(Refusal::OtherKey)
@@ -100,7 +101,7 @@ pub(crate) fn standing(node: &str, key: Option<&KeyHash>, state: &State) -> Stan
     }
 }
 
-/// Whether an agent has told of the node, whosever key it has: other Nodes were made by hand.
+/// Whether any agent has ever reported for this Node. If not, the Node was created manually.
 pub(crate) fn has_agent(node: &Object) -> bool {
     let value = node.to_value();
     let annotations = value.pointer("/metadata/annotations");
@@ -108,8 +109,8 @@ pub(crate) fn has_agent(node: &Object) -> bool {
     is_of_before || value.pointer("/status/nodeInfo").is_some()
 }
 
-/// The keys that a node's name belongs to once a certificate for `asked` is given to whoever has
-/// shown `presented`: the old one counts until the next time, since the answer may be lost.
+/// The keys to bind to a node after it renews its certificate from `presented` to `asked`. The old key stays valid
+/// until the next renewal, because the response may be lost.
 pub(crate) fn renewed(presented: &KeyHash, asked: &KeyHash) -> String {
     if presented == asked {
         asked.to_string()
@@ -118,20 +119,18 @@ pub(crate) fn renewed(presented: &KeyHash, asked: &KeyHash) -> String {
     }
 }
 
-/// The answer to a request with a certificate that is not good any more.
+/// The 401 for a request with a certificate that is no longer valid.
 pub(crate) fn refused(user: &str, refusal: Refusal) -> Status {
     let why = match refusal {
-        Refusal::Removed => {
-            "there is no such node: it was removed, and has to join again with a token"
-        }
-        Refusal::OtherKey => "the node's name belongs to another key",
+        Refusal::Removed => "the node was removed and must join again with a token",
+        Refusal::OtherKey => "the node's name is bound to a different key",
         Refusal::Expired => "the client certificate has expired",
-        Refusal::Taken => "another process speaks for the node",
-        Refusal::OtherCa => "the CA of its certificate was replaced",
+        Refusal::Taken => "another agent is already connected as this node",
+        Refusal::OtherCa => "the certificate's CA was replaced",
     };
     Status::failure(
         Reason::Unauthorized,
-        format!("User {user:?} is refused: {why}"),
+        format!("User {user:?} is rejected: {why}"),
     )
 }
 

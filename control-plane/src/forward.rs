@@ -1,6 +1,5 @@
-//! Writes on a server that does not lead: the whole request goes to the leader, one hop, and its
-//! answer comes back (step 2 of the walk). Never sends a request a second time unless it is certain
-//! that the first had no effect.
+//! Forwards writes from a follower to the leader, over at most one hop, and relays the response. A request is resent
+//! only if it is certain that the first attempt had no effect.
 
 use std::time::Duration;
 
@@ -26,24 +25,24 @@ use headers::Forwarded;
 
 pub(crate) mod headers;
 
-/// How long a request waits for a leader: an election is over by then.
+/// How long a request waits for a leader. This is enough for an election.
 const LEADER_WAIT: Duration = Duration::from_secs(5);
-/// How often a waiting request looks.
+/// Interval at which a waiting request checks for a leader.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
-/// How long the leader may take to begin its answer.
+/// Timeout for the leader's response headers.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// Seconds after which a client may try again.
+/// `Retry-After` for requests that fail because there is no leader.
 const RETRY_SECONDS: u32 = 1;
-/// What needs no identity but a token in its body or head.
+/// Prefix of the routes that may accept a join token instead of an identity.
 const TOKEN_PATHS: &str = "/skiff/v1/";
-/// What the leader alone has heard of, so that even reads go to it.
+/// Route whose data exists only in the leader's memory, so even reads are forwarded.
 const LEADERS_PATH: &str = skiff_api::gateway::PATH;
 
-/// Forwards what only a leader may answer.
+/// Middleware that forwards leader-only requests.
 pub(crate) struct Forwarder {
-    /// Knows who leads.
+    /// Source of the current leader.
     pub(crate) store: Store,
-    /// The way there.
+    /// Connections to the other servers.
     pub(crate) peers: Peers,
 }
 
@@ -71,18 +70,18 @@ impl Gate for Forwarder {
     }
 }
 
-/// What this server is at the moment.
+/// This server's current Raft role.
 #[derive(Clone, Copy, Debug)]
 struct Role {
     member: u64,
-    /// It leads, and its state holds all that was acknowledged.
+    /// Whether this server is the leader and has applied all acknowledged writes.
     leads: bool,
-    /// Who was elected, as far as it knows.
+    /// The elected leader, as far as this server knows.
     leader: Option<u64>,
 }
 
 impl Role {
-    /// Of the leader no more is asked.
+    /// The role of a ready leader. The other fields are irrelevant then.
     const LEADS: Self = Self {
         member: 0,
         leads: true,
@@ -90,21 +89,21 @@ impl Role {
     };
 }
 
-/// What to do with a request that only a leader may answer.
+/// What to do with a leader-only request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Here,
     To(u64),
-    /// Nobody leads yet.
+    /// No leader is ready yet.
     Wait,
-    /// It was forwarded once already.
+    /// Reject the request, because it was already forwarded once.
     SendBack,
 }
 
 const fn step(role: Role, forwarded: bool) -> Step {
     match role.leader {
         _ if role.leads => Step::Here,
-        // Elected, but what the last leader acknowledged is not all applied yet.
+        // This server was elected, but has not yet applied all writes of the previous leader.
         Some(leader) if leader == role.member => Step::Wait,
         Some(_) | None if forwarded => Step::SendBack,
         Some(leader) => Step::To(leader),
@@ -112,14 +111,14 @@ const fn step(role: Role, forwarded: bool) -> Step {
     }
 }
 
-/// What an attempt at the leader means.
+/// The result of an attempt to forward a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
-    /// It is the client's answer.
+    /// Relay the response to the client.
     Answer,
-    /// Nothing happened there: find the leader.
+    /// The request had no effect, so find the leader and retry.
     Again,
-    /// Something may have happened there.
+    /// The request may have taken effect, so it must not be retried.
     Lost,
 }
 
@@ -137,25 +136,25 @@ fn verdict(attempt: &Result<Response, ForwardError>) -> Verdict {
     }
 }
 
-/// Whether any server may answer: reads of what is replicated, connections to pods, and what will be
-/// refused for want of an identity.
+/// Whether a follower may handle the request itself: reads of replicated state, connections to pods, and requests that
+/// will be rejected as unauthenticated.
 fn is_for_anybody(method: &Method, path: &str, has_identity: bool) -> bool {
     let read = matches!(*method, Method::GET | Method::HEAD) && path != LEADERS_PATH;
     read || crate::http::leads_into_pod(path) || (!has_identity && !path.starts_with(TOKEN_PATHS))
 }
 
-/// The answer of a server that does not lead to a request that was forwarded to it.
+/// The response of a follower to a request that was forwarded to it.
 pub(crate) fn not_leader(why: &str) -> Response {
     let mut response = reply::status(&Status::failure(Reason::ServiceUnavailable, why));
     headers::mark_not_leader(response.headers_mut());
     response
 }
 
-/// What became of a request.
+/// The outcome of routing a request.
 enum Placed {
-    /// This server leads by now.
+    /// This server has become the leader and handles the request itself.
     Here(Request),
-    /// The leader answered.
+    /// The response to send to the client.
     Answered(Response),
 }
 
@@ -172,13 +171,13 @@ impl Forwarder {
         }
     }
 
-    /// Finds the leader and lets it answer.
+    /// Waits for a leader and forwards the request to it.
     async fn place(&self, request: Request, forwarded: bool) -> Result<Placed, Refused> {
         if step(self.role(), forwarded) == Step::SendBack {
             return Ok(Placed::Answered(send_back()));
         }
         let (parts, body) = request.into_parts();
-        // It may have to be sent more than once.
+        // Buffer the body, because it may have to be sent more than once.
         let body = body::read(body).await?;
         let begun = Instant::now();
         let mut why = "no server was elected".to_owned();
@@ -208,7 +207,7 @@ impl Forwarder {
     }
 }
 
-/// The client's answer, or why the leader has to be looked for again.
+/// Returns the response for the client, or the reason for retrying with another leader.
 fn outcome(
     leader: u64,
     attempt: Result<Response, ForwardError>,
@@ -218,21 +217,23 @@ fn outcome(
             headers::strip(response.headers_mut());
             Ok(Ok(response))
         }
-        (Verdict::Again, Ok(_)) => Ok(Err(format!("server {leader} does not lead any more"))),
+        (Verdict::Again, Ok(_)) => Ok(Err(format!("server {leader} is no longer the leader"))),
         (Verdict::Again, Err(err)) => Ok(Err(err.to_string())),
         (Verdict::Lost | Verdict::Answer, _) => Err(lost()),
     }
 }
 
 fn to_leader(parts: &Parts, body: &Bytes) -> Result<http::Request<Bytes>, Refused> {
-    // The leader checks tokens, records and impersonation by its own state.
+    // Forward the original credentials: the leader checks tokens, user records and impersonation against its own
+    // state.
     let shown = match parts.extensions.get::<Caller>() {
         Some(caller) => caller.shown.as_ref(),
         None => parts.extensions.get(),
     };
     let headers = headers::outgoing(&parts.headers, shown);
     let Some(mut headers) = headers else {
-        let message = "the name in the client certificate has characters that cannot be forwarded";
+        let message =
+            "the name in the client certificate contains characters that cannot be forwarded";
         return Err(refuse(Reason::BadRequest, message));
     };
     if let Some(origin) = parts.extensions.get::<Origin>() {
@@ -253,7 +254,7 @@ fn send_back() -> Response {
 }
 
 fn lost() -> Refused {
-    let message = "the leader was lost; the request may have been carried out";
+    let message = "lost the connection to the leader; the request may have taken effect";
     refuse(Reason::Timeout, message)
 }
 

@@ -1,5 +1,5 @@
-//! What answers requests (step 2 of the walk): one function for all connections, behind gates that each request
-//! passes. Layers of axum would clone all that is below them for each request.
+//! The request handler shared by all connections, and the middleware ([`Gate`]) in front of it. Axum layers are avoided
+//! because they clone the inner service for each request.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,27 +12,27 @@ use hyper_util::service::TowerToHyperService;
 
 type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
 
-/// Answers requests. Cheap to clone.
+/// A type-erased request handler. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Handler(Arc<dyn Fn(Request) -> Answer + Send + Sync>);
 
-/// What a request has to pass before it is answered.
+/// Middleware that runs before a handler.
 pub(crate) trait Gate: Send + Sync + 'static {
-    /// What is held until there is an answer.
+    /// State kept from `pass` until the response is ready.
     type Held: Send;
 
-    /// Lets a request pass, maybe changed, or answers it.
+    /// Passes the request on, possibly modified, or short-circuits with a response.
     fn pass(
         &self,
         request: Request,
     ) -> impl Future<Output = Result<(Request, Self::Held), Response>> + Send;
 
-    /// Sees the head of the answer to a request that has passed.
+    /// Inspects or modifies the response to a request that was passed on.
     fn answered(_held: Self::Held, _response: &mut Response) {}
 }
 
 impl Handler {
-    /// Makes one of a function.
+    /// Wraps an async function.
     pub(crate) fn new<F>(answer: impl Fn(Request) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Response> + Send + 'static,
@@ -40,12 +40,12 @@ impl Handler {
         Self(Arc::new(move |request| Box::pin(answer(request))))
     }
 
-    /// Answers a request.
+    /// Handles a request.
     pub(crate) fn answer(&self, request: Request) -> Answer {
         (self.0)(request)
     }
 
-    /// Puts a gate in front.
+    /// Adds a middleware in front of this handler.
     pub(crate) fn behind<G: Gate>(self, gate: G) -> Self {
         let gate = Arc::new(gate);
         Self::new(move |request| {
@@ -63,7 +63,7 @@ impl Handler {
         })
     }
 
-    /// Leaves some requests to another one.
+    /// Sends requests that match `is_others` to `other` instead.
     pub(crate) fn or(self, is_others: fn(&Request) -> bool, other: Self) -> Self {
         Self(Arc::new(move |request| {
             let handler = if is_others(&request) { &other } else { &self };

@@ -1,15 +1,14 @@
-//! The Kubernetes HTTP API (step 3 of the walk): requests become kinds, keys and values; answers
-//! are objects, lists, watches and `Status`es. Thin: `engine` decides, the store keeps.
+//! The Kubernetes HTTP API: parses requests into kinds, keys and values, and responds with objects, lists, watches and
+//! `Status` objects. This layer is thin: `engine` makes the decisions and the store persists them.
 //!
-//! One handler routes every request by itself, because what a path means is data (`api::Kind`).
-//! It never writes but through `Store::propose`, and never answers without an identity.
+//! A single handler routes every request, because the meaning of a path is data (`api::Kind`). It writes only through
+//! `Store::propose`, and never serves objects to a client without an identity.
 //!
-//! - `path`, `query`, `options`, `negotiate`, `body`: what is asked; `reply`, `encode`, `table`:
-//!   how it is answered;
-//! - `filter`, `fields`, `pages`: which objects; `list`, `watching`, `socket`, `read`: reads;
+//! - `path`, `query`, `options`, `negotiate`, `body`: request parsing; `reply`, `encode`, `table`: responses;
+//! - `filter`, `fields`, `pages`: object selection; `list`, `watching`, `socket`, `read`: reads;
 //! - `create`, `change`, `apply`, `remove`, `pod`, `allocation`, `owner`, `pace`: writes;
-//! - `session`, `proxy`: connections to pods; `metrics`: what pods and nodes use;
-//! - `about`, `discovery`, `openapi`, `access`: about the API.
+//! - `session`, `proxy`: connections to pods; `metrics`: resource usage of pods and nodes;
+//! - `about`, `discovery`, `openapi`, `access`: health, discovery, schemas and access reviews.
 
 mod about;
 pub(crate) mod access;
@@ -79,40 +78,41 @@ use socket::Upgrade;
 
 pub(crate) use path::leads_into_pod;
 
-/// Large objects that are worked on at once, each on a thread of its own.
+/// Maximum number of requests with large bodies that are processed concurrently, each on its own thread.
 const HEAVY_AT_ONCE: usize = 8;
-/// The same for large objects that webhooks may review. They mostly wait, and take no turn of the others.
+/// Separate limit for large requests that may call admission webhooks. They mostly wait, so they must not use up the
+/// permits of the other large requests.
 const HEAVY_REVIEWED_AT_ONCE: usize = 32;
 
-/// What the API is made of.
+/// Shared state of the API handlers.
 pub struct Api {
-    /// Where objects are read and written.
+    /// The replicated object store.
     pub store: Store,
-    /// Where watches begin.
+    /// Source of watch streams.
     pub hub: WatchHub,
-    /// The way to the agents.
+    /// Connections to the node agents.
     pub nodes: Nodes,
-    /// Who signs and verifies tokens.
+    /// Signs and verifies tokens.
     authn: Authenticator,
-    /// The way to admission webhooks.
+    /// Client for admission webhooks.
     webhooks: Webhooks,
-    /// The states that clients are paging through.
+    /// State snapshots kept for paginated lists.
     pages: Pages,
-    /// When it was last found out whether reads are answered, and whether they are. Whoever asks waits
-    /// for that: anybody may ask, and must not take the reads of others.
+    /// Time and result of the last readiness check. Concurrent probes wait on this lock and share one result: `/readyz`
+    /// is unauthenticated and must not use up the store's read capacity.
     ready: tokio::sync::Mutex<Option<(Instant, bool)>>,
-    /// Whose turn it is to work on a large object.
+    /// Limits concurrent requests with large bodies.
     heavy: Semaphore,
-    /// The same for large objects that may wait for webhooks.
+    /// Limits concurrent requests with large bodies that may wait for webhooks.
     heavy_reviewed: Semaphore,
-    /// How many Events nodes write.
+    /// Per-node rate limit for creating Events.
     pace: Pace,
-    /// Whose turn it is to give addresses and ports to services.
+    /// Serializes the allocation of Service addresses, ports and quota.
     services: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Api {
-    /// The API of a store.
+    /// Creates the API on top of `store`.
     #[must_use]
     pub(crate) fn new(store: Store, hub: WatchHub, nodes: Nodes, authn: Authenticator) -> Self {
         Self {
@@ -177,7 +177,8 @@ impl Api {
         Ok(lapse::end_with_rights(call, talks, answer))
     }
 
-    /// Where a path leads. Clients give up a kind that is not found, so the latest state is asked before that is said.
+    /// Resolves a path to a route. Before returning 404 it retries against the latest state, because clients give up on
+    /// a kind that is not found.
     async fn route(&self, path: &str, who: &Who<'_>) -> Result<Route, Refused> {
         let find = |group: &str, version: &str, plural: &str| {
             let own = Resource::by_path(group, version, plural);
@@ -186,13 +187,13 @@ impl Api {
         if let Some(route) = Route::parse(path, &find) {
             return Ok(route);
         }
-        // Strangers do not learn which paths there are.
+        // Do not reveal to unauthenticated clients which paths exist.
         who.identity.ok_or_else(auth::unauthorized)?;
         self.read().await?;
         Route::parse(path, &find).ok_or_else(not_found)
     }
 
-    /// Does work that may take long without holding up the requests that share its thread.
+    /// Runs CPU-heavy `work` without stalling the other requests on this runtime thread.
     async fn apart<T>(&self, call: &Call, work: impl Future<Output = T>) -> T {
         let runtime = Handle::current();
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
@@ -203,13 +204,14 @@ impl Api {
         } else {
             &self.heavy
         };
-        // Closed never: it is ours.
+        // `acquire` cannot fail: the semaphore is never closed.
         let _turn = turns.acquire().await;
         tokio::task::block_in_place(|| runtime.block_on(work))
     }
 }
 
-/// Agents send JSON. What YAML costs to read is hard to bound, so a stolen node gets none read.
+/// Rejects YAML bodies from nodes. Agents send JSON, and the cost of parsing YAML is hard to limit, so a compromised
+/// node could overload the server with it.
 fn refuse_yaml_of_nodes(who: &Who<'_>, headers: &http::HeaderMap) -> Result<(), Refused> {
     let is_node = who.identity.is_some_and(|who| who.node().is_some());
     if is_node
@@ -226,19 +228,19 @@ fn refuse_yaml_of_nodes(who: &Who<'_>, headers: &http::HeaderMap) -> Result<(), 
     Ok(())
 }
 
-/// Whether an object is so large that reading, checking and writing it takes milliseconds.
+/// Whether the body is so large that parsing, validating and writing it takes milliseconds.
 fn is_heavy(body: &Body) -> bool {
     const BYTES: u64 = 64 << 10;
     body.size_hint().lower() > BYTES
 }
 
-/// The API as an axum router. Each request brings its [`auth::Identity`] as an extension; without one
-/// only health and version are answered.
+/// The API as an axum router. Each request carries its [`auth::Identity`] as an extension; without one, only the health
+/// and version endpoints are served.
 pub(crate) fn router(api: Arc<Api>) -> Router {
     Router::new().fallback(move |request| serve(Arc::clone(&api), request))
 }
 
-/// Answers a request, without the way through a router.
+/// Handles a request directly, without a router.
 pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
     let is_head = request.method() == Method::HEAD;
     let response = match api.answer(request).await {
@@ -252,7 +254,7 @@ pub(crate) async fn serve(api: Arc<Api>, request: Request) -> Response {
     }
 }
 
-/// Connects the client to a pod.
+/// Handles exec, attach, port-forward and proxy requests to a pod.
 async fn connect(
     call: &Call,
     method: Method,
@@ -269,7 +271,8 @@ async fn connect(
     Ok(answer)
 }
 
-/// The larger futures are boxed: each request would otherwise carry, and copy, room for the largest.
+/// Calls the handler for the request's verb and subresource. Large futures are boxed; otherwise the future of every
+/// request would be as large, and as costly to move, as the largest.
 async fn dispatch(call: &Call, body: Body) -> Result<Response, Refused> {
     use skiff_api::Subresource::{
         Approval, Binding, EphemeralContainers, Eviction, Log, Resize, Scale, Status, Token,

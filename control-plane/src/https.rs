@@ -1,5 +1,6 @@
-//! Requests to a certificate authority, an OIDC issuer or a bucket: each on a connection of its own, as there are few.
-//! They follow `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`; traffic within the cluster must not use this module.
+//! HTTP client for external services: ACME servers, OIDC issuers and S3 buckets. Requests are rare, so each uses its
+//! own connection. Honors `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, so traffic within the cluster must not use this
+//! module.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,22 +21,22 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// How long an authority may take for one answer.
+/// Timeout for one complete request and response.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// The largest answer: a chain of certificates has some kilobytes.
+/// Maximum response size. A certificate chain is only a few kilobytes.
 const BODY_MAX: usize = 256 * 1024;
 
-/// An authority asks its clients to say who they are.
+/// The User-Agent header, which ACME servers require.
 const AGENT: &str = concat!("skiff/", env!("CARGO_PKG_VERSION"));
 
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why there is no answer, with the host's name.
+/// A request failed without a response. The message includes the host name.
 #[derive(Debug)]
 pub(crate) struct Unanswered(pub(crate) String);
 
-/// The CAs in a PEM text, or those that this machine trusts; `None` if the text is no PEM.
+/// The CAs in the PEM text `own`, or by default the system's trusted CAs. `None` if `own` is not valid PEM.
 pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     let certificates = match own {
         Some(own) => CertificateDer::pem_slice_iter(own.as_bytes())
@@ -48,11 +49,11 @@ pub(crate) fn roots(own: Option<&str>) -> Option<RootCertStore> {
     Some(roots)
 }
 
-/// A connection with TLS or without.
+/// A connection, with or without TLS.
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
-/// Speaks HTTPS.
+/// An HTTPS client.
 #[derive(Clone)]
 pub(crate) struct Https {
     tls: TlsConnector,
@@ -72,13 +73,13 @@ impl Https {
         })
     }
 
-    /// Sends a request with a whole address, without TLS if that begins with `http://`. The caller bounds the time.
+    /// Sends a request to an absolute URL, without TLS if the scheme is `http`. The caller must apply a timeout.
     pub(crate) async fn open(
         &self,
         mut request: Request<impl Into<axum::body::Body>>,
     ) -> Result<Response<Incoming>, Failed> {
         let uri = request.uri().clone();
-        let authority = uri.authority().ok_or("its address names no host")?;
+        let authority = uri.authority().ok_or("the URL has no host")?;
         request.headers_mut().extend([
             (HOST, authority.as_str().parse()?),
             (USER_AGENT, AGENT.parse()?),
@@ -110,12 +111,12 @@ impl Https {
             )
         };
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // It ends when the answer is read or dropped.
+        // The task exits when the response is read or dropped.
         tokio::spawn(connection);
         Ok(sender.send_request(request.map(Into::into)).await?)
     }
 
-    /// Sends a request and takes the whole answer, whatever its status is.
+    /// Sends a request and reads the whole response, whatever its status code.
     pub(crate) async fn send(
         &self,
         method: Method,
@@ -144,7 +145,7 @@ async fn exchange(
     let uri: Uri = address.parse()?;
 
     if uri.scheme_str() != Some("https") {
-        return Err("its address does not begin with https://".into());
+        return Err("the URL does not start with https://".into());
     }
     let request = Request::builder()
         .method(method)

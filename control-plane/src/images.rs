@@ -1,6 +1,6 @@
-//! What servers know of images: `GET /skiff/v1/images/needed?name=A&name=B` answers
-//! `{"needed": ["A"]}` with those that the cluster's workloads are made of, or can be rolled back to. A
-//! node asks before it removes an image, and learns no name that it does not have.
+//! Tells nodes which images are still needed. `GET /skiff/v1/images/needed?name=A&name=B` returns `{"needed": ["A"]}`:
+//! the given images that workloads use or can be rolled back to. A node asks before it removes an image. The response
+//! never reveals other image names.
 
 pub(crate) mod load;
 
@@ -20,7 +20,7 @@ use skiff_store::Store;
 use crate::http::query::Query;
 use crate::http::reply::{status, value};
 
-/// The route.
+/// The route for needed images.
 pub(crate) fn router(store: Store) -> Router {
     Router::new()
         .route("/skiff/v1/images/needed", get(answer))
@@ -37,7 +37,7 @@ async fn answer(Shared(store): Shared<Store>, RawQuery(query): RawQuery) -> Resp
     }
 }
 
-/// Those of some images that pods are or were made of: earlier templates are in ReplicaSets and
+/// Filters `names` to the images in current or earlier pod templates. Earlier templates are in ReplicaSets and
 /// ControllerRevisions.
 fn needed<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut images = BTreeSet::new();
@@ -55,7 +55,7 @@ fn needed<'a>(state: &State, names: impl Iterator<Item = &'a str>) -> Vec<&'a st
     names.filter(is_needed).collect()
 }
 
-/// The images of a workload's template, by their canonical names.
+/// Canonical names of the images in a workload's pod template.
 fn images_of(workload: &Value, template: &str) -> Vec<String> {
     let lists = [
         ("initContainers", "/image"),

@@ -1,5 +1,5 @@
-//! What the cluster is called on the machines of its nodes: containers, networks and the VXLAN between nodes
-//! carry the name. It is kept in an immutable ConfigMap, so that it stays when the CA is replaced. Pure.
+//! The cluster's instance name, which identifies its containers, networks and VXLAN on the nodes' machines. It is
+//! stored in an immutable ConfigMap, so that it survives a CA rotation. No I/O.
 
 use serde_json::{Value, json};
 use skiff_api::identity::{instance_of_ca, is_instance};
@@ -8,15 +8,15 @@ use skiff_engine::{Draft, Stamper, State, Write};
 
 /// The namespace and name of the ConfigMap.
 const CONFIG: (&str, &str) = ("kube-system", "skiff-cluster");
-/// The entry with the name.
+/// The ConfigMap key that holds the instance name.
 const ENTRY: &str = "instance";
 
-/// The cluster's name. One that nobody wrote down yet comes from its CA, which has this hash.
+/// The cluster's instance name. If none is stored yet, it is derived from `ca_hash`.
 pub(crate) fn of(state: &State, ca_hash: &str) -> String {
     written(state).unwrap_or_else(|| instance_of_ca(ca_hash))
 }
 
-/// Writes the name down if nobody has yet.
+/// Returns the write that stores the instance name, unless it is already stored.
 pub(crate) fn keep(state: &State, ca_hash: &str, stamper: &mut Stamper) -> Option<Write> {
     if state.get(&key()).is_some() {
         return None;

@@ -1,8 +1,8 @@
-//! How agents get their certificates: `/skiff/v1/ca`, `/skiff/v1/join`, `/skiff/v1/renew`.
+//! Issues certificates to agents: `/skiff/v1/ca`, `/skiff/v1/join`, `/skiff/v1/renew`.
 //!
-//! An agent fetches the CA unverified, checks it against the hash in its token, and from then on
-//! trusts only that CA. With the token it asks once for a certificate, and its name belongs to its
-//! key from then on ([`claim`]); later it renews over the certificate that it has.
+//! An agent fetches the CA over unverified TLS, checks it against the hash in its join token, and then trusts only that
+//! CA. It uses the token once to get a certificate, which binds its node name to its key ([`claim`]). Renewals are
+//! authenticated by the current certificate.
 
 mod claim;
 
@@ -25,19 +25,19 @@ use crate::credentials::warden::Warden;
 use crate::instance;
 use crate::pki::{self, Authorities, Ca, Pki, PkiError};
 
-/// Where an agent joins.
+/// Route at which an agent joins.
 pub(crate) const JOIN: &str = "/skiff/v1/join";
 
-/// What agents wrote into their Nodes before names belonged to keys.
+/// Annotation that agents set on their Node before node names were bound to keys.
 pub(crate) const AGENT_ID: &str = "skiff.io/agent-id";
 
-/// What joining needs.
+/// Shared state of the join routes.
 pub(crate) struct Join {
-    /// Knows the tokens, and whose the names are.
+    /// Holds the join tokens and the nodes' keys.
     pub(crate) store: Store,
-    /// Signs.
+    /// Signs the certificates.
     pub(crate) pki: Arc<Pki>,
-    /// Tells whom it refuses.
+    /// Its record of logged rejections is reset when a node rejoins.
     pub(crate) warden: Warden,
 }
 
@@ -48,16 +48,16 @@ struct JoinRequest {
     wish: Wish,
 }
 
-/// What an agent wants certified.
+/// An agent's request for a certificate.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Wish {
     csr: String,
-    /// Whether the agent keeps the cluster's name by itself. Agents of before name their containers after the
-    /// CA that they were given, and lose them with another one.
+    /// Whether the agent stores the cluster's instance name. Older agents derive it from the CA, so they would lose
+    /// track of their containers if the CA changed.
     #[serde(default)]
     keeps_instance: bool,
-    /// The hash of the CA whose certificate the agent has on its disk. Agents of older versions do not say.
+    /// Hash of the CA that signed the certificate on the agent's disk. Older agents omit it.
     holds: Option<String>,
 }
 
@@ -65,11 +65,11 @@ struct Wish {
 struct Joined {
     certificate: String,
     ca: String,
-    /// What the cluster is called on the node's machine.
+    /// The cluster's instance name on the node's machine.
     instance: String,
 }
 
-/// The routes.
+/// The CA, join and renewal routes.
 pub(crate) fn router(join: Join) -> Router {
     Router::new()
         .route("/skiff/v1/ca", get(ca))
@@ -98,7 +98,8 @@ async fn join_node(Shared(join): Shared<Arc<Join>>, body: Bytes) -> Result<Respo
     join.sign(&issuer, &request.wish.csr, &request.node)
 }
 
-/// Whoever asks was let in by the warden: its Node is there, and its key is the Node's.
+/// Renews a node's certificate. The revocation check has already verified that the Node exists and has the caller's
+/// key.
 async fn renew(
     Shared(join): Shared<Arc<Join>>,
     identity: Option<Extension<Identity>>,
@@ -110,7 +111,8 @@ async fn renew(
     let wish: Wish = read(&body)?;
     let asked = key_of(&wish.csr)?;
     let issuer = join.issuer(&wish)?;
-    // The answer may be lost, or find a full disk: a node has left the old CA when it comes back and says so.
+    // Record the new CA only once the agent reports that it holds a certificate from it. This response may be lost, or
+    // the agent's disk may be full.
     let certified_by =
         Some(issuer.ca().hash()).filter(|ca| wish.holds.as_ref().is_none_or(|held| held == ca));
     claim::renewed(
@@ -127,7 +129,7 @@ async fn renew(
 /// The CA that signs an agent's certificate.
 struct Issuer {
     authorities: Arc<Authorities>,
-    /// Whether it is the newest CA, and the agent gets to know all that are trusted.
+    /// Whether to sign with the newest CA and send the agent all trusted CAs.
     is_newest: bool,
 }
 
@@ -141,15 +143,14 @@ impl Issuer {
 }
 
 impl Join {
-    /// Chooses the CA for an agent. One that would lose its containers with a new CA gets the old one for as
-    /// long as there is one.
+    /// Chooses the CA for an agent. An older agent that would lose its containers with a new CA gets the old CA while
+    /// that is still in use.
     fn issuer(&self, wish: &Wish) -> Result<Issuer, Status> {
         let authorities = self.pki.authorities();
         let shown = authorities.shown().hash();
         let named = instance::of(&self.store.state(), &shown);
         if !wish.keeps_instance && named != instance_of_ca(&shown) {
-            let why = "the cluster's CA was replaced, and this agent is of a version that cannot live with that: \
-                       upgrade it";
+            let why = "the cluster's CA was rotated, and this agent is too old to support that: upgrade it";
             return Err(Status::failure(Reason::BadRequest, why));
         }
         Ok(Issuer {
@@ -172,7 +173,7 @@ impl Join {
     }
 }
 
-/// The key that a certificate request is for.
+/// Hash of the public key in a certificate signing request.
 fn key_of(csr: &str) -> Result<KeyHash, Status> {
     let key = pki::requested_key(csr).map_err(|err| unusable(&err))?;
     Ok(KeyHash::of(&key))
@@ -182,24 +183,20 @@ fn unusable(err: &PkiError) -> Status {
     Status::failure(Reason::BadRequest, format!("csr: cannot be signed: {err}"))
 }
 
-/// Reads a JSON body.
+/// Parses a JSON body.
 ///
 /// # Errors
-/// A 400 `Status` that says what is wrong with it.
+/// A 400 `Status` with the parse error.
 pub(crate) fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Status> {
-    serde_json::from_slice(body).map_err(|err| {
-        Status::failure(
-            Reason::BadRequest,
-            format!("the body cannot be read: {err}"),
-        )
-    })
+    serde_json::from_slice(body)
+        .map_err(|err| Status::failure(Reason::BadRequest, format!("invalid request body: {err}")))
 }
 
-/// The name of a node or server is a DNS subdomain: a node's becomes a certificate's name and a
-/// label's value.
+/// Checks that a node or server name is a DNS subdomain of at most 63 characters. A node's name is used in a
+/// certificate and as a label value.
 ///
 /// # Errors
-/// A 400 `Status` that says which names are good.
+/// A 400 `Status` that describes the valid names.
 pub(crate) fn check_name(whose: &str, name: &str) -> Result<(), Status> {
     let part_ok = |part: &str| {
         !part.is_empty()
@@ -218,14 +215,14 @@ pub(crate) fn check_name(whose: &str, name: &str) -> Result<(), Status> {
     Err(Status::failure(Reason::BadRequest, message))
 }
 
-/// An answer of something that can be written as JSON.
+/// Builds a JSON response.
 pub(crate) fn json(code: StatusCode, body: &impl Serialize) -> Response {
-    // Plain structs of texts always serialise.
+    // These structs hold only plain values, so serialization cannot fail.
     let body = serde_json::to_vec(body).unwrap_or_default();
     (code, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-/// A `Status` as the answer.
+/// A `Status` that can be returned as an error response.
 #[derive(Debug)]
 pub(crate) struct Failure(pub(crate) Status);
 

@@ -1,6 +1,6 @@
-//! How a server finds out who it is: a member already, the founder of a new cluster, or one that
-//! joins another with a token. Whoever joins knows the CA's hash from the token, trusts only that
-//! CA, and stores its answer before it opens anything: interrupted, it simply joins again.
+//! Determines at startup whether this server is already a member, creates a new cluster, or joins one with a token. A
+//! joining server trusts only the CA whose hash is in the token. It saves the join response before opening its store,
+//! so an interrupted join is simply repeated.
 
 mod restart;
 
@@ -20,27 +20,27 @@ use crate::token::Token;
 
 pub(crate) use restart::check_restart;
 
-/// How long servers that do not answer are asked.
+/// How long to keep retrying unreachable servers.
 const JOIN_MAX: Duration = Duration::from_secs(60);
-/// The first pause; it doubles up to [`PAUSE_MAX`].
+/// Initial retry delay; it doubles up to [`PAUSE_MAX`].
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The port of a server whose URL names none.
+/// Default port for a server URL.
 const PORT: u16 = 6443;
 
-/// The file that names the servers of the cluster to join, from the first attempt until the last.
+/// Marker file that exists while a join is unfinished. It lists the servers to join.
 const MARK: &str = "joining";
 
-/// Why a server did not get to know who it is.
+/// Why a server could not join or determine its membership.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// No token was given.
     #[error(
-        "joining needs a token: --token-file with one that `skiff token create --for-server` prints, or \
-         with server.token of a running server"
+        "joining requires a token: pass --token-file with the output of `skiff token create \
+             --for-server`, or with the server.token file of a running server"
     )]
     NoToken,
-    /// A new server has a token and nowhere to use it.
+    /// A new server was given a token but no `--join`.
     #[error(
         "a join token was given without --join: add --join https://HOST:6443 to join its cluster, or leave out \
          the token (--token-file, --token, SKIFF_TOKEN_FILE, SKIFF_TOKEN) to create a new cluster"
@@ -52,84 +52,84 @@ pub enum JoinError {
          cluster, move the directory away and start with --join and the token; to keep this one, leave both out"
     )]
     OtherCluster {
-        /// The token, or a server.
+        /// Description of the token or server that belongs to the other cluster.
         what: String,
         /// The data directory.
         dir: PathBuf,
     },
-    /// An earlier start was to join a cluster and did not come to it.
+    /// An earlier start began to join a cluster and did not finish.
     #[error(
-        "this server was to join the cluster of {servers}, and has not: start it with --join and a token, or \
-         with an empty --data-dir for a cluster of its own"
+        "an earlier attempt to join the cluster at {servers} did not finish: start with --join and a \
+             token to retry, or with an empty --data-dir to create a new cluster"
     )]
     Unfinished {
-        /// The servers that were asked.
+        /// The servers that the earlier attempt contacted.
         servers: String,
     },
-    /// That it is to join cannot be written down or read.
-    #[error("use {path}")]
+    /// The marker file of an unfinished join cannot be read, written or removed.
+    #[error("cannot access {path}")]
     Mark {
-        /// The file.
+        /// The marker file.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// Its file cannot be read.
-    #[error("read the token in {path}")]
+    /// The token file cannot be read.
+    #[error("cannot read the token in {path}")]
     TokenFile {
-        /// The file.
+        /// The token file.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The text is no token.
-    #[error("the token is not one; it reads ID.SECRET.CA-HASH, as in server.token")]
+    /// The token is malformed.
+    #[error("invalid join token; expected ID.SECRET.CA-HASH, as in server.token")]
     BadToken,
-    /// The text is no address.
-    #[error("{0:?} is not the address of a server; write https://HOST:PORT")]
+    /// A server URL is malformed.
+    #[error("invalid server address {0:?}; expected https://HOST:PORT")]
     BadUrl(String),
-    /// The CA is another.
+    /// The server's CA does not match the hash in the token.
     #[error(
-        "the server at {address} has not the CA that the token was made for: wrong server, wrong \
-         token, or somebody in between"
+        "the server at {address} has a different CA than the join token: the server or the token is \
+             wrong, or the connection is being intercepted"
     )]
     WrongCa {
-        /// Who was asked.
+        /// Address of the server.
         address: String,
-        /// What TLS says.
+        /// The TLS failure.
         #[source]
         source: AskError,
     },
-    /// The server is not known by that name.
-    #[error("join the cluster")]
+    /// The server's certificate is not valid for the host name in `--join`.
+    #[error("cannot connect to the --join address")]
     Misnamed(#[source] AskError),
-    /// The cluster says no.
+    /// The cluster rejected the join request.
     #[error("join refused: {0}")]
     Refused(Box<Status>),
-    /// Nobody answers.
-    #[error("join the cluster; no server answered for {} s", JOIN_MAX.as_secs())]
+    /// No server responded before the timeout.
+    #[error("no server responded within {} s", JOIN_MAX.as_secs())]
     Unanswered(#[source] AskError),
-    /// The CA cannot be stored.
-    #[error("store what the cluster answered")]
+    /// The CA or the join tokens cannot be saved.
+    #[error("cannot save the join response")]
     Store(#[from] PkiError),
-    /// Who this server is cannot be read or written.
+    /// The server's member record cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// TLS cannot be set up.
-    #[error("set up TLS")]
+    #[error("cannot set up TLS")]
     Tls(#[source] rustls::Error),
 }
 
 /// Which cluster to join, if any.
 #[derive(Clone, Debug, Default)]
 pub struct Invitation {
-    /// URLs of its servers, `https://HOST:PORT`; none for a cluster of one's own.
+    /// Server URLs, `https://HOST:PORT`. Empty to create a new cluster.
     pub servers: Vec<String>,
-    /// The text of a token for servers.
+    /// A server join token.
     pub token: Option<String>,
-    /// The file that holds it, if it is not given as text.
+    /// File to read the token from, if `token` is not set.
     pub token_file: Option<PathBuf>,
 }
 
@@ -149,35 +149,35 @@ impl Invitation {
     }
 }
 
-/// What a data directory and a command line make of a server.
+/// How a server starts, given its data directory and command line.
 #[derive(Debug, PartialEq, Eq)]
 enum Way {
-    /// It is a member.
+    /// The server is already a member.
     Member(Record),
-    /// It founds a cluster of its own.
+    /// The server creates a new cluster.
     Found,
-    /// It joins one.
+    /// The server joins an existing cluster.
     Join,
 }
 
 fn way(record: Option<Record>, has_log: bool, invited: bool) -> Way {
     match record {
         Some(record) => Way::Member(record),
-        // The founder writes down who it is only when it serves: that it has a log is enough.
+        // A founder saves its record only once it is serving, so a log without a record also identifies a founder.
         None if has_log || !invited => Way::Found,
         None => Way::Join,
     }
 }
 
-/// Whether a server has been started in a data directory, or was restored into it.
+/// Whether a server has already run in this data directory, or a backup was restored into it.
 pub(crate) fn holds_cluster(dir: &Path) -> bool {
     dir.join(skiff_store::DIR).exists() || !matches!(Record::load(dir), Ok(None))
 }
 
-/// Finds out who this server is, and joins a cluster if it has to.
+/// Returns this server's member record, joining a cluster first if necessary.
 ///
 /// # Errors
-/// [`JoinError`]; it may be tried again.
+/// [`JoinError`]. The call is safe to repeat.
 pub(crate) async fn find_place(
     dir: &Path,
     invitation: &Invitation,
@@ -215,7 +215,7 @@ pub(crate) async fn find_place(
     }
 }
 
-/// Asks all servers in turn until one has an answer.
+/// Sends the join request to each server in turn until one responds.
 async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswer, JoinError> {
     let token = invitation.token()?;
     let tls = Arc::new(pki::joining_tls(token.ca_hash()).map_err(JoinError::Tls)?);
@@ -236,7 +236,7 @@ async fn ask(invitation: &Invitation, applicant: &Applicant) -> Result<JoinAnswe
             match ask.post(applicant).await {
                 Ok(answer) => return Ok(answer),
                 Err(err) if err.is_passing() => {
-                    tracing::warn!(address, error = %err, "cannot join yet; will try again");
+                    tracing::warn!(address, error = %err, "cannot join yet; will retry");
                     unanswered = Some(err);
                 }
                 Err(err) => return Err(refused(address, err)),
@@ -263,7 +263,7 @@ fn refused(address: &str, err: AskError) -> JoinError {
     }
 }
 
-/// Stores the answer; the record comes last, so that there is all or nothing.
+/// Saves the join response. The record is written last, so the join counts as done only if everything was saved.
 fn accept(dir: &Path, answer: JoinAnswer, applicant: &Applicant) -> Result<Record, JoinError> {
     Pki::adopt_ca(dir, &answer.ca.cert, &answer.ca.key)?;
     answer.tokens.save(dir)?;
@@ -278,7 +278,7 @@ fn accept(dir: &Path, answer: JoinAnswer, applicant: &Applicant) -> Result<Recor
     Ok(record)
 }
 
-/// The `HOST:PORT` of a URL; `https://` may be left out.
+/// Extracts `HOST:PORT` from a URL. The `https://` prefix is optional.
 fn address_of(url: &str) -> Result<String, JoinError> {
     let bad = || JoinError::BadUrl(url.to_owned());
     let url = url.trim();

@@ -1,25 +1,25 @@
-//! The server: HTTPS API, leader loops and identity, around a `skiff_store::Store`.
+//! The server: HTTPS API, leader loops and identity, built around a `skiff_store::Store`.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`server`] | builds all parts, connects them, takes them down in order |
+//! | [`server`] | startup, wiring and orderly shutdown |
 //! | [`http`], [`listener`] | the Kubernetes API on one TLS port |
-//! | `bodies` | takes in the bodies of requests, within bounds |
-//! | [`peers`], [`forward`] | the way between servers; writes on servers that do not lead |
+//! | `bodies` | reading request bodies within size and memory limits |
+//! | [`peers`], [`forward`] | server-to-server transport; forwarding writes to the leader |
 //! | `webhooks` | calls to admission webhooks |
 //! | [`loops`] | the leader's controllers and scheduler |
 //! | [`nodes`] | the agents' reverse connections and heartbeats |
-//! | [`auth`], [`pki`], [`token`], [`join`], `credentials` | who may do what, certificates, joining, being locked out |
-//! | `authn` | who sends a request: users, ServiceAccounts, OIDC, impersonation |
-//! | `audit` | who has changed what, and who was refused |
-//! | `succession` | one CA takes the place of another |
-//! | [`members`], [`cluster`], [`joining`] | the servers of a cluster: coming, going, having a vote |
-//! | [`network`] | what nodes need to know of the network beside the objects |
-//! | `images` | which images workloads need, and images on their way to nodes |
-//! | `volumes` | the data of volumes: copied, measured, removed |
-//! | `s3`, `progress` | the S3 client; the progress of long transfers |
-//! | [`backup`], [`recovery`] | the way back after a disaster |
-//! | [`bootstrap`], `instance` | what a new cluster starts with, and what it is called on its nodes |
+//! | [`auth`], [`pki`], [`token`], [`join`], `credentials` | authorization, certificates, joining of agents, revocation |
+//! | `authn` | authentication: users, ServiceAccounts, OIDC, impersonation |
+//! | `audit` | the audit log of changes and denials |
+//! | `succession` | CA rotation |
+//! | [`members`], [`cluster`], [`joining`] | cluster membership: adding, promoting and removing servers |
+//! | [`network`] | network state for nodes that is not stored in objects |
+//! | `images` | which images are needed; loading images onto nodes |
+//! | `volumes` | copying, measuring and removing volume data |
+//! | `s3`, `progress` | the S3 client; progress of long transfers |
+//! | [`backup`], [`recovery`] | backups and disaster recovery |
+//! | [`bootstrap`], `instance` | a new cluster's initial objects and instance name |
 
 mod acme;
 pub(crate) mod ask;

@@ -1,5 +1,5 @@
-//! The one port: TLS, then by protocol name the API, an agent's reverse connection, or another
-//! server. Who gets in when it is full is decided by `skiff-door`.
+//! The server's single TLS port. ALPN selects between the API, an agent's reverse connection and a connection from
+//! another server. The connection limiter decides which connections to keep when the port is full.
 
 mod bridge;
 mod client;
@@ -27,38 +27,38 @@ use crate::peers::{self, Peers};
 
 pub use tls::{Tls, TlsError, tls_config};
 
-/// A client that has not finished its handshake by then is cut off.
+/// Timeout for the TLS handshake.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
-/// Connections of clients without a certificate: health checks, agents that join, and everybody until
-/// the handshake is over. A flood of them is felt by them alone.
+/// Limit on unauthenticated connections: health checks, joining agents, and all connections during the handshake. A
+/// flood of them does not affect authenticated clients.
 const STRANGERS_MAX: usize = 2048;
-/// Connections of clients with a certificate, agents included. Other servers need no place.
+/// Limit on authenticated connections, including agents. Connections from other servers do not count.
 const KNOWN_MAX: usize = 10_000;
-/// Clients keep idle connections for 90 seconds, mostly: they close them, so that no request crosses
-/// our closing.
+/// Idle timeouts. Most clients close idle connections after 90 seconds. Ours are longer, so that we do not close a
+/// connection just as a request is sent.
 const PATIENCE: Patience = Patience {
     first: Duration::from_secs(15),
     stranger: Duration::from_secs(120),
     known: Duration::from_secs(180),
 };
-/// The part of the descriptors that this port may have, in percent: a gateway may run beside it.
+/// Percentage of the process's file descriptors that this port may use. A gateway may run in the same process.
 const SHARE_PERCENT: u64 = 50;
 
-/// Who serves what comes in at the port.
+/// The handlers for each kind of connection.
 pub(crate) struct Served {
-    /// Answers requests.
+    /// Handles API requests.
     pub(crate) handler: Handler,
-    /// Agents' reverse connections.
+    /// Handles agents' reverse connections.
     pub(crate) agents: Nodes,
-    /// Other servers.
+    /// Handles connections from other servers.
     pub(crate) peers: Peers,
-    /// Who says which nodes are cut off; without one, none is.
+    /// Checks node certificates for revocation. If `None`, no node is rejected.
     pub(crate) warden: Option<Warden>,
-    /// Where the pods' bridge is looked up.
+    /// Used to look up the address of the pod bridge.
     pub(crate) store: Option<skiff_store::Store>,
 }
 
-/// Accepts connections until `stop` is cancelled, then lets the requests under way finish.
+/// Accepts connections until `stop` is cancelled, then lets requests in progress finish.
 pub(crate) async fn serve(
     listener: TcpListener,
     tls: Tls,
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
         let (shared, stop) = (shared.clone(), stop.clone());
         connections.spawn(async move {
             if let Err(err) = shared.connection(stream, place, stop).await {
-                tracing::debug!(error = %err, "a connection ended");
+                tracing::debug!(error = %err, "connection failed");
             }
         });
     };
@@ -96,11 +96,11 @@ pub(crate) async fn serve(
     stop.run_until_cancelled(async { tokio::join!(own, of_pods) })
         .await;
     connections.close();
-    // Each connection has a bound of its own; this one is for what is stuck before that.
+    // Each connection has its own drain timeout. This one covers connections that are stuck before draining.
     drop(tokio::time::timeout(client::DRAIN_MAX * 2, connections.wait()).await);
 }
 
-/// How many places there are with so many descriptors: known clients get most of them.
+/// Splits the available file descriptors into connection limits. Authenticated clients get most of them.
 fn limits(descriptors: usize) -> Limits {
     let strangers = STRANGERS_MAX.min(descriptors / 4);
     Limits {
@@ -152,7 +152,7 @@ impl Shared {
         client::serve(stream, handler, shown.as_ref(), refusal, &place, stop).await
     }
 
-    /// Agrees on TLS; nothing if the client does not speak it.
+    /// Performs the TLS handshake. Returns `None` if the client sent plain HTTP.
     async fn handshake(&self, stream: TcpStream) -> io::Result<Option<TlsStream<TcpStream>>> {
         if is_plain_http(&stream).await? {
             return refuse_plain_http(stream).await.map(|()| None);
@@ -160,7 +160,7 @@ impl Shared {
         self.tls.acceptor().accept(stream).await.map(Some)
     }
 
-    /// Waits until whoever has shown this certificate is to be cut off; that may be at once.
+    /// Waits until the connection must be closed because its certificate is no longer valid. May return immediately.
     async fn refusal(&self, shown: Option<&Presented>) -> Refusal {
         let Some(shown) = shown else {
             return std::future::pending().await;
@@ -200,12 +200,12 @@ impl Shared {
             .as_ref()
             .and_then(|shown| Some((shown.identity.node()?, shown)));
         let Some((node, shown)) = node else {
-            tracing::warn!("a reverse connection without a node's certificate was refused");
+            tracing::warn!("rejected a reverse connection without a node certificate");
             return;
         };
-        // It beats each second, and is closed when it does not.
+        // Exempt from the idle timeout: agents send a heartbeat every second, and the tunnel closes if they stop.
         let _never_silent = place.begin();
-        // An agent of which heartbeats are wanted takes that for a yes.
+        // Check before serving, because an agent treats the request for heartbeats as acceptance.
         let first = match &self.served.warden {
             Some(warden) => warden.first_look(node, &shown.key).await,
             None => None,
@@ -218,19 +218,19 @@ impl Shared {
         };
         tokio::select! {
             served = self.served.agents.serve(node, stream, refusal) => match served {
-                Ok(()) => tracing::info!(node, "the agent's connection ended"),
+                Ok(()) => tracing::info!(node, "agent disconnected"),
                 Err(TunnelError::Refused { .. }) => {}
-                Err(err) => tracing::warn!(node, error = %err, "the agent's connection ended"),
+                Err(err) => tracing::warn!(node, error = %err, "agent disconnected"),
             },
             () = place.dismissed() => {
-                tracing::warn!(node, "too many connections come from where this agent is; closed one");
+                tracing::warn!(node, "closed an agent's connection: too many connections from its address");
             }
             () = stop.cancelled() => {}
         }
     }
 
-    /// Another server: its connection lasts until the transport stops, which is after the store
-    /// did: the clients' last writes need the others.
+    /// Serves another server's connection. It lasts until the transport stops, after the store has stopped, because the
+    /// last client writes still need replication.
     fn server(&self, stream: TlsStream<TcpStream>, shown: Option<&Presented>) {
         let shown = shown.filter(|shown| !shown.has_expired() && shown.identity.is_server());
         if let Some(shown) = shown {
@@ -238,25 +238,25 @@ impl Shared {
             let handler = self.served.handler.clone();
             self.served.peers.serve(stream, handler, over);
         } else {
-            tracing::warn!("a connection as a server without a server's certificate was refused");
+            tracing::warn!("rejected a peer connection without a server certificate");
         }
     }
 }
 
-/// A TLS handshake begins with the byte 22, a request line with a letter.
+/// Detects plain HTTP: a TLS handshake starts with byte 22, an HTTP request line with a letter.
 async fn is_plain_http(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0; 1];
     stream.peek(&mut first).await?;
     Ok(first.iter().all(u8::is_ascii_uppercase) && first != [22])
 }
 
-/// Says in words what Go's servers say, instead of a handshake error that nobody understands.
+/// Responds with the same plain-text error as Go servers, which is clearer than a handshake failure.
 async fn refuse_plain_http(mut stream: TcpStream) -> io::Result<()> {
     let answer = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\
                   \r\nClient sent an HTTP request to an HTTPS server.\n";
     stream.write_all(answer.as_bytes()).await?;
     stream.shutdown().await?;
-    // Closing with unread input would reset the connection before the answer is read.
+    // Closing with unread input would reset the connection before the client reads the response.
     let mut rest = [0; 4096];
     while stream.read(&mut rest).await? != 0 {}
     Ok(())

@@ -1,10 +1,9 @@
-//! The leader's loops: a wake-up → a snapshot → a pure plan of the engine → guarded writes
-//! (steps 9 and 10 of the walk).
+//! The leader's control loops. On a wake-up, a loop takes a state snapshot, runs one of the engine's pure controllers
+//! on it and proposes guarded writes.
 //!
-//! A wake-up carries no data; a key that changes while its plan runs is planned again; every key
-//! is planned again on a slow resync. A stale leader is harmless, since each write is guarded by
-//! the revision that its plan saw. No loop remembers anything across passes but which keys to
-//! look at.
+//! A wake-up carries no data. A key that changes while it is being reconciled is reconciled again, and all keys are
+//! reconciled on a slow resync. A stale leader is harmless, because each write is guarded by the revision that its
+//! controller saw. Between passes a controller's loop remembers only which keys are queued.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,25 +45,26 @@ pub use scheduling::Scheduler;
 
 use queue::Queue;
 
-/// Every key is looked at again after this time: the bound on the harm of a lost wake-up.
+/// Interval at which all keys are requeued. It limits the delay that a lost wake-up can cause.
 pub const RESYNC: Duration = Duration::from_secs(60);
-/// Keys planned on one snapshot, whose writes go into one command.
+/// Maximum number of keys reconciled on one snapshot. Their writes go into one command.
 pub const BATCH: usize = 256;
-/// After a refused or failed write: long enough for whoever won the race to be seen.
+/// Delay before retrying after a refused or failed write: long enough for the conflicting write to be applied.
 pub const RETRY: Duration = Duration::from_millis(50);
 
-/// What the loops look at that is not in the state: it is heard again and again, and kept in memory.
+/// Inputs of the loops that are not in the replicated state. Agents and gateways report them periodically, and they are
+/// kept in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Heard {
     /// The agents' heartbeats.
     pub nodes: Nodes,
-    /// What gateways tell of themselves.
+    /// The gateways' status reports.
     pub gateways: Gateways,
-    /// What they count of canaries.
+    /// The gateways' canary statistics.
     pub canaries: Canaries,
 }
 
-/// Runs the loops whenever this server leads, until `stop`.
+/// Runs the loops whenever this server is the leader, until `stop` is cancelled.
 pub async fn run(
     store: Store,
     hub: WatchHub,
@@ -85,16 +85,16 @@ pub async fn run(
             () = stop.cancelled() => return,
             leads = leads => if !leads { return },
         }
-        tracing::info!("leading: the loops start");
+        tracing::info!("became leader; starting the control loops");
         let term = stop.child_token();
         let mut loops = start(&store, &hub, &heard, &pki, &term);
         let deposed = async { leadership.wait_for(|leads| !*leads).await.is_ok() };
         tokio::select! {
             biased;
             () = stop.cancelled() => {}
-            _ = deposed => tracing::info!("no longer leading: the loops stop"),
+            _ = deposed => tracing::info!("lost leadership; stopping the control loops"),
             Some(ended) = loops.join_next() => {
-                tracing::error!(?ended, "a loop ended by itself; starting all of them again");
+                tracing::error!(?ended, "a control loop exited unexpectedly; restarting all loops");
             }
         }
         term.cancel();
@@ -147,7 +147,7 @@ fn start(
     loops
 }
 
-/// Turns changes into wake-ups: one reader of the watch for all loops.
+/// Queues the keys that each change affects. One watch serves all controllers.
 async fn wake(store: Store, hub: WatchHub, queues: Vec<(Controller, Arc<Queue>)>) {
     loop {
         let state = store.state();
@@ -179,9 +179,9 @@ struct Runner {
     controller: Controller,
     queue: Arc<Queue>,
     webhooks: Arc<Webhooks>,
-    /// Plans that wait for webhooks. Each ends with its key.
+    /// Reconciliations that are waiting for webhooks. Each task returns its key.
     reviews: JoinSet<Key>,
-    /// The keys of those plans: they are planned again when their review has ended.
+    /// The keys in `reviews`. Each is reconciled again when its review finishes.
     under_review: BTreeSet<Key>,
 }
 
@@ -194,7 +194,7 @@ impl Runner {
                     self.pass(keys).await;
                 }
                 Some(ended) = self.reviews.join_next() => {
-                    // After a panic all loops start anew.
+                    // The review task panicked: exit, so that all loops restart.
                     let Ok(key) = ended else { return };
                     self.under_review.remove(&key);
                     self.queue.add(vec![key]);
@@ -205,7 +205,8 @@ impl Runner {
 
     #[tracing::instrument(level = "debug", skip_all, fields(controller = self.controller.name))]
     async fn pass(&mut self, keys: Vec<Key>) {
-        // What a plan gives must not have been given by another leader since it looked.
+        // Propose only in the term of the snapshot: another leader may otherwise have allocated the same resources
+        // meanwhile.
         let Some(term) = self.store.leads_in() else {
             return keys
                 .into_iter()
@@ -242,12 +243,12 @@ impl Runner {
     }
 }
 
-/// Time and chance for one pass.
+/// The timestamp and randomness for one pass.
 pub(crate) fn stamper() -> Stamper {
     Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random())
 }
 
-/// Proposes a loop's writes; a failure is logged here, and the next pass is the retry.
+/// Proposes a loop's writes and logs any failure. The next pass is the retry.
 pub(crate) async fn propose(
     store: &Store,
     writes: Vec<Write>,
@@ -257,7 +258,7 @@ pub(crate) async fn propose(
 
 fn told(outcomes: Result<Vec<Outcome>, ProposeError>) -> Result<Vec<Outcome>, ProposeError> {
     if let Err(err) = &outcomes {
-        tracing::warn!(error = %err, "a loop's writes were not taken; will plan again");
+        tracing::warn!(error = %err, "cannot commit a control loop's writes; will retry");
     }
     outcomes
 }

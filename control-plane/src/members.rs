@@ -1,5 +1,5 @@
-//! What is decided about the servers of the cluster, all of it pure: [`admission`] of a new server, [`removal`] of
-//! one, and the [`agreement`] of their list with the raft group. `cluster` does what is decided here.
+//! Pure membership decisions: [`admission`] of a new server, [`removal`] of a server, and [`agreement`] between the
+//! member list and the Raft group. The `cluster` module carries them out.
 
 use serde::{Deserialize, Serialize};
 use skiff_store::raft::RaftStatus;
@@ -12,15 +12,15 @@ pub mod roster;
 
 pub use skiff_store::members::*;
 
-/// What a member of the raft group is to it.
+/// A member's role in the Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Takes the writes.
+    /// Accepts the writes.
     Leader,
-    /// Has a vote.
+    /// Votes in elections and counts toward the quorum.
     Voter,
-    /// Receives everything and has no vote yet.
+    /// Replicates the log but does not vote yet.
     Learner,
 }
 
@@ -33,7 +33,7 @@ pub fn urls(members: &Members) -> Vec<String> {
         .collect()
 }
 
-/// What a member is to the raft group; `None` if it does not belong to it.
+/// A member's role in the Raft group; `None` if it is not in the group.
 #[must_use]
 pub fn role(status: &RaftStatus, id: u64) -> Option<Role> {
     if status.voters.contains(&id) {
@@ -43,7 +43,7 @@ pub fn role(status: &RaftStatus, id: u64) -> Option<Role> {
     status.learners.contains(&id).then_some(Role::Learner)
 }
 
-/// Whether the leader has heard a member lately; it always hears itself.
+/// Whether the leader has recently received a message from the member. Always true for the leader itself.
 #[must_use]
 pub fn is_active(status: &RaftStatus, id: u64) -> bool {
     let mut followers = status.followers.iter();

@@ -1,12 +1,12 @@
-//! What nodes need to know of the network beside the objects themselves, for nodes and
-//! administrators: `/skiff/v1/network/…`.
+//! The `/skiff/v1/network/…` endpoints: network information for nodes and administrators that ordinary objects do not
+//! provide.
 //!
-//! | path | what |
+//! | path | purpose |
 //! |---|---|
-//! | `pods` | all pods' addresses and labels, and what changes of them ([`pods`]) |
-//! | `applied?revision=R&timeoutMillis=T` | waits until all consumers have put the endpoints of revision R into effect ([`applied`]) |
-//! | `gateways` | what gateways tell of themselves, and which ones do ([`gateways`]) |
-//! | `gateway?revision=R&timeoutMillis=T` | the same for this server's own gateway; other servers ask it |
+//! | `pods` | streams the addresses and labels of all pods, then their changes ([`pods`]) |
+//! | `applied?revision=R&timeoutMillis=T` | waits until all nodes and gateways have applied the endpoints of revision R ([`applied`]) |
+//! | `gateways` | receives the gateways' reports and lists the active gateways ([`gateways`]) |
+//! | `gateway?revision=R&timeoutMillis=T` | like `applied`, for this server's own gateway; called by other servers |
 
 pub mod applied;
 pub mod canary;
@@ -27,14 +27,14 @@ pub use skiff_engine::network::Range;
 
 use crate::http::reply::{Refused, status};
 
-/// What the answers are made of.
+/// Shared state of the handlers.
 struct Network {
     store: Store,
     hub: WatchHub,
     applied: Applied,
 }
 
-/// The routes.
+/// The router for the `pods`, `applied` and `gateway` endpoints.
 pub fn router(store: Store, hub: WatchHub, applied: Applied) -> Router {
     let network = Network {
         store,

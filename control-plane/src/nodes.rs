@@ -1,9 +1,8 @@
-//! The agents' reverse connections: heartbeats, and requests to nodes that listen on no port.
+//! The agents' reverse connections, which carry heartbeats and requests to nodes. Agents listen on no port.
 //!
-//! An agent dials the server; on that connection the server is the HTTP/2 *client* and the agent
-//! answers. The first request, `GET /heartbeats`, never ends: a line of it is a heartbeat.
-//! Heartbeats live in this memory and never in the log; silence is measured on this server's
-//! monotonic clock, so no agent's clock matters.
+//! The agent dials the server, but on that connection the server is the HTTP/2 *client*. The response to the first
+//! request, `GET /heartbeats`, never ends; each line of it is one heartbeat. Heartbeats are kept in memory and never
+//! written to the log. Their age is measured on this server's monotonic clock, so the agents' clocks do not matter.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,22 +31,21 @@ pub use attention::{Attention, PACE as ATTENTION_PACE};
 use link::{Incoming, Link};
 pub(crate) use requests::{Caller, Pipe, refusal};
 
-/// The TLS protocol name of a reverse connection.
+/// The ALPN protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";
 
-/// An agent that sends nothing for so long is taken for gone and its connection is closed; agents
-/// beat every second.
+/// An agent's connection is closed after this long without data. Agents send a heartbeat every second.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// How long an agent may take to hear what it is told.
+/// Timeout for delivering a notification to an agent.
 const TELL_MAX: Duration = Duration::from_secs(1);
-/// A heartbeat line longer than this is no heartbeat.
+/// Maximum length of a heartbeat line.
 const LINE_MAX: usize = 4096;
-/// A heartbeat that has not come for so long is late.
+/// The next heartbeat is overdue when the last one is this old.
 const HEARTBEAT_LATE: Duration = Duration::from_secs(2);
-/// A node heard within this time is alive: nobody else may speak for it.
+/// A node counts as alive for this long after a heartbeat. Meanwhile no other agent may connect under its name.
 const ALIVE: Duration = Duration::from_secs(4);
 
-/// All agents heard of since this server started. Cheap to clone.
+/// All agents that have sent a heartbeat since this server started. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Nodes(Arc<Inner>);
 
@@ -56,22 +54,22 @@ struct Inner {
     started: Instant,
     agents: Mutex<BTreeMap<String, Agent>>,
     attention: Mutex<Attention>,
-    /// How many connections there were.
+    /// Counter for assigning connection ids.
     connections: AtomicU64,
-    /// Told whenever a node's packet rules follow newer endpoints.
+    /// Notified whenever a node reports a new endpoint revision for its nftables rules.
     applied: watch::Sender<()>,
 }
 
 #[derive(Debug)]
 struct Agent {
-    /// Which process speaks for the node: its own random id.
+    /// The random id of the agent process that serves the node.
     id: String,
     heard: Instant,
     heard_at: Millis,
-    /// When it sent its last heartbeat, on its own clock.
+    /// When the agent sent its last heartbeat, on its own clock.
     sent: Option<Duration>,
-    /// Up to which revision its packet rules follow the endpoints, if it ever said so: what it put
-    /// into effect stays there when its agent starts anew and has yet to find out.
+    /// The last endpoint revision that the node reported for its nftables rules. It is kept across agent restarts,
+    /// because the rules stay in the kernel before the new agent reports one.
     applied: Option<Revision>,
     /// Distinguishes this connection from a later one of the same agent.
     connection: u64,
@@ -81,39 +79,39 @@ struct Agent {
 /// Why a reverse connection ended or was refused.
 #[derive(Debug, thiserror::Error)]
 pub enum TunnelError {
-    /// HTTP/2 could not be set up, or broke.
-    #[error("speak HTTP/2 to the agent of {node}")]
+    /// The HTTP/2 connection could not be set up or was lost.
+    #[error("HTTP/2 connection to the agent of node {node} failed")]
     Http {
-        /// The node.
+        /// The node's name.
         node: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
-    /// Another live agent has the name.
-    #[error("another agent already speaks for node {node}")]
+    /// Another live agent is connected under the node's name.
+    #[error("another agent is already connected as node {node}")]
     Taken {
-        /// The node.
+        /// The node's name.
         node: String,
     },
-    /// The node's certificate is not good any more.
-    #[error("the certificate of {node} is refused: {}", refusal.word())]
+    /// The node's certificate is no longer valid.
+    #[error("the certificate of node {node} was refused: {}", refusal.word())]
     Refused {
-        /// The node.
+        /// The node's name.
         node: String,
-        /// Why.
+        /// The reason for the refusal.
         refusal: Refusal,
     },
-    /// The agent sent what is no heartbeat.
-    #[error("the agent of {node} sent something that is no heartbeat")]
+    /// The agent sent a malformed heartbeat.
+    #[error("the agent of node {node} sent a malformed heartbeat")]
     Garbled {
-        /// The node.
+        /// The node's name.
         node: String,
     },
-    /// No heartbeat came for [`SILENCE_MAX`].
-    #[error("the agent of {node} fell silent")]
+    /// No heartbeat arrived within [`SILENCE_MAX`].
+    #[error("the agent of node {node} stopped sending heartbeats")]
     Silent {
-        /// The node.
+        /// The node's name.
         node: String,
     },
 }
@@ -140,10 +138,11 @@ impl Default for Nodes {
 }
 
 impl Nodes {
-    /// Serves an agent's reverse connection until it ends, or until there is a `refusal`.
+    /// Serves an agent's reverse connection until it closes or the `refusal` future completes.
     ///
     /// # Errors
-    /// [`TunnelError`], for the log: the agent dials again by itself, or was told why it should not.
+    /// [`TunnelError`], which only needs logging: the agent either reconnects by itself or was sent the reason for its
+    /// refusal.
     pub async fn serve<S>(
         &self,
         node: &str,
@@ -178,7 +177,7 @@ impl Nodes {
         served
     }
 
-    /// Asks for heartbeats and listens to them.
+    /// Requests the heartbeat stream and processes it until it ends.
     async fn hear(&self, node: &str, connection: u64, sender: &Link) -> Result<(), TunnelError> {
         let asked = sender.get("/heartbeats").await;
         let body = asked.map_err(|source| TunnelError::Http {
@@ -240,7 +239,7 @@ impl Nodes {
     ) -> Result<(), TunnelError> {
         let mut agents = self.lock();
         let taken = |other: &Agent| {
-            // Who is not connected any more has ended: its successor need not wait.
+            // A disconnected agent has exited, so its replacement may take over at once.
             other.id != beat.agent_id && other.sender.is_some() && other.heard.elapsed() < ALIVE
         };
         if agents.get(node).is_some_and(taken) {
@@ -266,8 +265,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Counts a node's write as a sign of life. After a cut its writes may come before its heartbeats do, and
-    /// the leader would undo them.
+    /// Counts a write by a node as a heartbeat. After a network partition its writes may arrive before its heartbeats,
+    /// and the leader would otherwise undo them.
     pub(crate) fn has_written(&self, node: &str) {
         if let Some(agent) = self
             .lock()
@@ -288,7 +287,7 @@ impl Nodes {
         }
     }
 
-    /// How long each node has been silent, as this server heard it.
+    /// The time since each node's last heartbeat to this server.
     #[must_use]
     pub fn heartbeats(&self) -> Heartbeats {
         let started = self.0.started;
@@ -308,9 +307,9 @@ impl Nodes {
             .collect()
     }
 
-    /// Answers a heartbeat. An answer that is lost is made up for by the next one.
+    /// Sends fencing leases in reply to a heartbeat. If the message is lost, the next grant replaces it.
     pub(crate) fn grant(&self, node: &str, grant: &Grant) {
-        /// The uids in one path: an agent takes 16 KiB of headers.
+        /// Maximum number of pod uids per request path; an agent accepts 16 KiB of headers.
         const AT_ONCE: usize = 128;
         let Some(sender) = self.lock().get(node).and_then(|agent| agent.sender.clone()) else {
             return;
@@ -323,8 +322,8 @@ impl Nodes {
         }
     }
 
-    /// Notices when this server was paused, for as long as it is polled: also while it leads
-    /// nothing, since it may be elected right after a pause.
+    /// Detects pauses of this process for as long as the future is polled. Must run on followers too, since a server
+    /// may be elected right after a pause.
     pub async fn attend(&self) {
         let mut pace = tokio::time::interval(attention::PACE);
         pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -339,8 +338,8 @@ impl Nodes {
         attention.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The heartbeats as Lease objects in `kube-node-lease`, as a kubelet would keep them. Whoever was removed
-    /// since it was heard has none.
+    /// The heartbeats as Lease objects in `kube-node-lease`, as a kubelet would write them. Nodes that have been
+    /// deleted are omitted.
     #[must_use]
     pub fn leases(&self, state: &State) -> Vec<Object> {
         let agents = self.lock();
@@ -351,8 +350,8 @@ impl Nodes {
             .collect()
     }
 
-    /// Has all connected agents ask at once who the servers are and which CAs they trust. One that misses
-    /// this asks a little later by itself.
+    /// Prompts all connected agents to fetch the list of servers and trusted CAs now. An agent that misses this polls a
+    /// little later anyway.
     pub(crate) fn call(&self) {
         let agents = self.lock();
         for sender in agents.values().filter_map(|agent| agent.sender.clone()) {
@@ -365,7 +364,7 @@ impl Nodes {
     }
 }
 
-/// Tells an agent something, such as why it is refused. One of an older version may not understand.
+/// Sends a best-effort notification to an agent, such as the reason for a refusal. Older agents may not understand it.
 async fn tell(sender: &Link, what: &str) {
     drop(tokio::time::timeout(TELL_MAX, sender.get(&format!("/{what}"))).await);
 }

@@ -1,19 +1,18 @@
-//! The way between servers: mutual TLS on the one port, protocol name `skiff-raft/1`, HTTP/2 inside.
+//! Server-to-server transport: HTTP/2 over mutual TLS on the server's port, with the ALPN protocol `skiff-raft/1`.
 //!
-//! To each other member there is one connection for raft's messages, whose one request never ends,
-//! and a second one, dialled when it is needed, for snapshots and forwarded requests: so nothing
-//! large ever stands before a heartbeat. Nothing here decides about raft; what cannot be sent is
-//! dropped, and raft sends again.
+//! Each peer has one connection for Raft messages, sent in a single endless request. A second connection, opened on
+//! demand, carries snapshots and forwarded requests, so that large transfers never delay a heartbeat. This module makes
+//! no Raft decisions. Messages that cannot be sent are dropped, and Raft resends them.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `book` | whom to dial, whom to turn away |
-//! | `link`, `dial`, `queue`, `message` | messages to one member |
-//! | `lane` | small requests that are forwarded, many on one stream |
-//! | `frame` | what streams are made of |
-//! | `snapshots`, `assemblies` | a whole state: sending, receiving |
-//! | `accept` | the accepting side |
-//! | `group` | what is needed of a store |
+//! | `book` | which servers to connect to, and which to reject |
+//! | `link`, `dial`, `queue`, `message` | sending messages to one member |
+//! | `lane` | multiplexing small forwarded requests on one stream |
+//! | `frame` | length-prefixed framing of streams |
+//! | `snapshots`, `assemblies` | sending and receiving snapshots |
+//! | `accept` | the server side of a connection |
+//! | `group` | the interface to the store |
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -56,16 +55,16 @@ mod tests;
 pub use group::Group;
 pub use tls::tls_config;
 
-/// The TLS protocol name of connections between servers.
+/// The ALPN protocol of connections between servers.
 pub const ALPN: &[u8] = b"skiff-raft/1";
 
-/// Says which member dials.
+/// Header with the id of the member that sends the request.
 const MEMBER: HeaderName = HeaderName::from_static("skiff-member");
 const MESSAGES_PATH: &str = "/raft/messages";
 const SNAPSHOT_PATH: &str = "/raft/snapshot";
-/// Snapshots put together at the same time: each holds a state in memory.
+/// Maximum number of snapshots received concurrently. Each holds a whole state in memory.
 const RECEIVED_AT_ONCE: usize = 2;
-/// Members whose snapshots could not be sent for want of a link; a group has far fewer.
+/// Capacity of the queue of members whose snapshot had no link to be sent on. A group has far fewer members.
 const UNDELIVERABLE_MAX: usize = 64;
 
 /// The connections to the other servers. Cheap to clone.
@@ -76,10 +75,10 @@ struct Inner {
     member: u64,
     tls: TlsConnector,
     members: watch::Receiver<Arc<Members>>,
-    /// Let go of at the end, since the store holds on to us too.
+    /// Cleared on stop, to break the reference cycle with the store.
     group: Mutex<Option<Arc<dyn Group>>>,
     links: Mutex<BTreeMap<u64, Arc<Link>>>,
-    /// Members that raft wanted to send a snapshot to and that nobody knows.
+    /// Queue of members that Raft tried to send a snapshot to but that have no known address.
     undeliverable: mpsc::Sender<u64>,
     unclaimed: Mutex<Option<mpsc::Receiver<u64>>>,
     sending: Arc<Semaphore>,
@@ -89,30 +88,30 @@ struct Inner {
     tasks: TaskTracker,
 }
 
-/// Why a forwarded request has no answer.
+/// Why a forwarded request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum ForwardError {
-    /// It was not sent: it had no effect.
+    /// The request was not sent and had no effect.
     #[error("server {member} cannot be reached: {why}")]
     Unreachable {
-        /// Which server.
+        /// Id of the target server.
         member: u64,
-        /// Why not, in words.
+        /// Description of the failure.
         why: String,
     },
-    /// It was sent, and no answer came: it may have been carried out.
-    #[error("server {member} was lost before it answered: {why}")]
+    /// The request was sent but no response arrived, so it may have taken effect.
+    #[error("lost the connection to server {member} before it responded: {why}")]
     Lost {
-        /// Which server.
+        /// Id of the target server.
         member: u64,
-        /// What happened, in words.
+        /// Description of the failure.
         why: String,
     },
 }
 
 impl Peers {
-    /// The connections of a member, as its list of servers says; none before [`Peers::attach`].
-    /// `tls` trusts the cluster's CA and shows this server's certificate; see [`tls_config`].
+    /// Creates the transport of `member` for the servers in `members`. Nothing connects before [`Peers::attach`]. `tls`
+    /// must trust the cluster's CA and present this server's certificate; see [`tls_config`].
     #[must_use]
     pub fn new(
         member: u64,
@@ -138,8 +137,7 @@ impl Peers {
         }))
     }
 
-    /// Begins to dial and to take messages, for a store that is open. To be called once, within a
-    /// tokio runtime.
+    /// Starts connecting to peers and delivering their messages to an open store. Call it once, within a tokio runtime.
     pub fn attach(&self, group: impl Group + 'static) {
         let Some(undeliverable) = lock(&self.0.unclaimed).take() else {
             tracing::error!("a second store was attached to the same connections");
@@ -151,8 +149,8 @@ impl Peers {
         self.0.tasks.spawn(inner.follow(group, undeliverable));
     }
 
-    /// Serves a connection of another server, whose certificate the caller has checked, until it
-    /// ends, `over` is, or [`Peers::stop`] is called. Forwarded requests go to `handler`.
+    /// Serves a connection from another server until it closes, `over` completes, or [`Peers::stop`] is called. The
+    /// caller must have checked its certificate. Forwarded requests go to `handler`.
     pub(crate) fn serve<S>(
         &self,
         stream: S,
@@ -165,10 +163,10 @@ impl Peers {
         self.0.tasks.spawn(accepted);
     }
 
-    /// Sends a client's request to another member and returns its answer.
+    /// Sends a client's request to another member and returns the response.
     ///
     /// # Errors
-    /// [`ForwardError`] says whether the request may have been carried out.
+    /// [`ForwardError`], which tells whether the request may have taken effect.
     pub async fn forward(
         &self,
         member: u64,
@@ -176,7 +174,7 @@ impl Peers {
     ) -> Result<Response, ForwardError> {
         let unreachable = |why: String| ForwardError::Unreachable { member, why };
         let link = lock(&self.0.links).get(&member).cloned();
-        let link = link.ok_or_else(|| unreachable("its address is not known".into()))?;
+        let link = link.ok_or_else(|| unreachable("its address is unknown".into()))?;
         if let Some(answered) = link.lane.ask(&link, &request).await {
             return answered.map(|answer| answer.map(Body::from));
         }
@@ -198,8 +196,8 @@ impl Peers {
         }
     }
 
-    /// Closes every connection and lets go of the store. To be called after the store was shut
-    /// down: what it finishes at the end needs the others.
+    /// Closes all connections and releases the store. Call it after the store has shut down, because the store's last
+    /// writes need the peers.
     pub async fn stop(&self) {
         self.0.stop.cancel();
         self.0.tasks.close();
@@ -216,11 +214,11 @@ impl Outbound for Peers {
             if let Some(link) = links.get(&message.to) {
                 link.queue.push(message);
             } else if message.get_msg_type() == MessageType::MsgSnapshot {
-                // Raft waits for word of it.
+                // Raft waits for the snapshot's outcome, so the failure must be reported.
                 if self.0.undeliverable.try_send(message.to).is_err() {
                     tracing::error!(
                         member = message.to,
-                        "a snapshot for an unknown server is lost"
+                        "dropped a snapshot for an unknown server"
                     );
                 }
             }
@@ -229,7 +227,7 @@ impl Outbound for Peers {
 }
 
 impl Inner {
-    /// Keeps the connections as the list of servers says, until the end.
+    /// Keeps the links in sync with the member list until the transport stops.
     async fn follow(
         self: Arc<Self>,
         group: Arc<dyn Group>,
@@ -290,7 +288,7 @@ impl Inner {
     }
 }
 
-/// A request as the member's own server is asked.
+/// Addresses a request to the link's member and adds this server's id.
 fn address(mut request: Request<Body>, link: &Link) -> Result<Request<Body>, http::Error> {
     let path = request.uri().path_and_query();
     let uri = Uri::builder()
@@ -302,13 +300,13 @@ fn address(mut request: Request<Body>, link: &Link) -> Result<Request<Body>, htt
     Ok(request)
 }
 
-/// An error with all its causes, in one line.
+/// Formats an error and all its causes on one line.
 fn chain(err: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(err.source(), |err| err.source());
     causes.fold(err.to_string(), |text, cause| format!("{text}: {cause}"))
 }
 
-/// What these locks guard is plain memory, whole at any time.
+/// Locks a mutex, ignoring poisoning: the data behind these locks is always consistent.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,8 @@
-//! The cluster's own certificate authority: who the server is, and who its clients are.
+//! The cluster's certificate authority, and the certificates of the server and its clients.
 //!
-//! Secure with no step for the user: the first start makes a CA, the server's certificate and the
-//! administrator's kubeconfig; nodes get theirs by joining. Private keys are files of mode 0600
-//! and never leave this directory. While the CA is replaced there are two of them: [`authorities`].
+//! No setup is needed: the first start creates a CA, the server's certificate and the admin kubeconfig. Nodes get their
+//! certificates by joining. Private keys are stored with mode 0600, only in the data directory. During a CA rotation
+//! there are two CAs; see [`authorities`].
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ use crate::succession::Succession;
 use certificate::{covers, is_fresh, is_issued_by};
 use kept::Kept;
 
-/// The administrator's kubeconfig, in the data directory.
+/// File name of the admin kubeconfig in the data directory.
 const KUBECONFIG: &str = "admin.kubeconfig";
 /// The user of `admin.kubeconfig`.
 pub(crate) const ADMIN: &str = "skiff-admin";
@@ -47,20 +47,20 @@ pub(crate) const ADMIN: &str = "skiff-admin";
 /// The keys and certificates of one server.
 pub struct Pki {
     dir: PathBuf,
-    /// The CAs; TLS follows them.
+    /// The current CAs. TLS configurations subscribe to changes.
     authorities: watch::Sender<Arc<Authorities>>,
-    /// All names that the server's certificate is to be good for.
+    /// All names that the server's certificate must be valid for.
     names: Mutex<ServerNames>,
     current: Arc<Current>,
-    /// How long the certificates of nodes live.
+    /// Lifetime of node certificates.
     node_life: Duration,
     /// Held while files are replaced.
     replacing: Mutex<()>,
-    /// What `admin.kubeconfig` was last written for; it is rewritten whenever the CAs change.
+    /// The parameters that `admin.kubeconfig` was last written with, for rewriting it when the CAs change.
     admin: Mutex<Option<AdminKubeconfig>>,
 }
 
-/// Where `admin.kubeconfig` is, and which servers it names.
+/// The path of `admin.kubeconfig` and the servers that it lists.
 #[derive(Clone)]
 struct AdminKubeconfig {
     path: PathBuf,
@@ -68,20 +68,21 @@ struct AdminKubeconfig {
     servers: Vec<String>,
 }
 
-/// What the server's certificate must be valid for.
+/// The names that the server's certificate must be valid for.
 #[derive(Clone, Debug, Default)]
 pub struct ServerNames {
     /// Host names.
     pub dns: Vec<String>,
-    /// Addresses.
+    /// IP addresses.
     pub ips: Vec<IpAddr>,
 }
 
 impl Pki {
-    /// Opens the PKI in `dir/pki`, making what is missing, out of date or for other names.
+    /// Opens the PKI in `dir/pki`. Creates missing files, and reissues the server's certificate if it is old or lacks a
+    /// name.
     ///
     /// # Errors
-    /// [`PkiError`] by the step that failed. Nothing that was usable is overwritten.
+    /// [`PkiError`] for the step that failed. Usable files are never overwritten.
     pub fn open(dir: &Path, names: &ServerNames) -> Result<Self, PkiError> {
         let dir = dir.join("pki");
         make_private_dir(&dir)?;
@@ -108,17 +109,17 @@ impl Pki {
         })
     }
 
-    /// Gives the certificates of nodes another life than [`NODE_LIFE`].
+    /// Overrides the lifetime of node certificates, which defaults to [`NODE_LIFE`].
     #[must_use]
     pub fn with_node_life(mut self, life: Duration) -> Self {
         self.node_life = life;
         self
     }
 
-    /// Takes over the CA of the cluster that this server joins; the same again changes nothing.
+    /// Saves the CA of the cluster that this server is joining. Idempotent.
     ///
     /// # Errors
-    /// [`PkiError::OtherCluster`] if the directory has another CA, or what file cannot be written.
+    /// [`PkiError::OtherCluster`] if the directory has a different CA, or an error for the file that cannot be written.
     pub fn adopt_ca(dir: &Path, cert_pem: &str, key_pem: &str) -> Result<(), PkiError> {
         let dir = dir.join("pki");
         make_private_dir(&dir)?;
@@ -133,22 +134,21 @@ impl Pki {
         Ok(sync_dir(&dir)?)
     }
 
-    /// The CAs as they are now.
+    /// The current CAs.
     pub(crate) fn authorities(&self) -> Arc<Authorities> {
         self.authorities.borrow().clone()
     }
 
-    /// The CAs, for whoever must hear when they become others.
+    /// Subscribes to changes of the CAs.
     pub(crate) fn follow_authorities(&self) -> watch::Receiver<Arc<Authorities>> {
         self.authorities.subscribe()
     }
 
-    /// Follows the succession of the CA to the step that the state tells of. When this returns, the files
-    /// (`admin.kubeconfig` too) and TLS are that far, and a server that starts anew is as well.
-    /// Returns whether there was news.
+    /// Advances to the CA rotation step `to`. On return, TLS and all files, including `admin.kubeconfig`, are updated,
+    /// so the step survives a restart. Returns whether anything changed.
     ///
     /// # Errors
-    /// [`PkiError`] by the step that failed; to be tried again.
+    /// [`PkiError`] for the step that failed; the caller should retry.
     pub(crate) fn follow(&self, to: &Succession) -> Result<bool, PkiError> {
         let _replacing = lock(&self.replacing);
         let Some(next) = self.authorities().follow(to, &self.dir)? else {
@@ -165,17 +165,17 @@ impl Pki {
         Ok(true)
     }
 
-    /// What TLS shows on connections: always the newest.
+    /// The TLS certificate resolver, which always returns the server's latest certificate.
     #[must_use]
     pub fn current(&self) -> Arc<Current> {
         self.current.clone()
     }
 
-    /// Replaces the server's certificate if it is in the last third of its life; new connections
-    /// get the new one. Returns whether it did.
+    /// Renews the server's certificate if it is in the last third of its lifetime, and returns whether it did. New
+    /// connections use the new certificate.
     ///
     /// # Errors
-    /// [`PkiError`] by the step that failed; the old certificate stays in use.
+    /// [`PkiError`] for the step that failed; the old certificate stays in use.
     pub fn renew_if_due(&self, now: SystemTime) -> Result<bool, PkiError> {
         let _replacing = lock(&self.replacing);
         let names = self.names().clone();
@@ -186,7 +186,7 @@ impl Pki {
         Ok(is_new)
     }
 
-    /// Makes the server's certificate good for more names; whether it had to be replaced.
+    /// Adds names to the server's certificate. Returns whether it had to be reissued.
     ///
     /// # Errors
     /// As for [`Pki::renew_if_due`].
@@ -207,26 +207,26 @@ impl Pki {
         lock(&self.names)
     }
 
-    /// The certificate, in PEM, of the CA that the servers show certificates of.
+    /// The PEM certificate of the serving CA, which signs the servers' certificates.
     #[must_use]
     pub fn ca_pem(&self) -> String {
         self.authorities().shown().pem().to_owned()
     }
 
-    /// The private key of that CA in PEM: whoever has it can be anybody.
+    /// The serving CA's private key in PEM. It grants full access to the cluster.
     #[must_use]
     pub fn ca_key_pem(&self) -> String {
         self.authorities().shown().key_pem()
     }
 
-    /// The SHA-256 of that CA's certificate, in hex: join tokens carry it.
+    /// Hex SHA-256 of the serving CA's certificate, as included in join tokens.
     #[must_use]
     pub fn ca_hash(&self) -> String {
         self.authorities().shown().hash()
     }
 
-    /// Issues a certificate of a CA to the key of a request. Of the request only the key is believed; the
-    /// name is the caller's to vouch for.
+    /// Issues a node certificate for the key in `csr`. Only the key is taken from the request; the caller must have
+    /// verified the node's name.
     ///
     /// # Errors
     /// If the request is not a well-formed, self-signed PKCS #10 request.
@@ -234,12 +234,12 @@ impl Pki {
         ca.sign_client(csr, &node_user(node), "system:nodes", self.node_life)
     }
 
-    /// Writes `admin.kubeconfig` with a client certificate of the group `system:masters`; an
-    /// existing one of the newest CA is kept while it is fresh. `server` is this server's URL, `servers`
-    /// are those of all.
+    /// Writes `admin.kubeconfig` with a client certificate in the group `system:masters`. An existing certificate is
+    /// reused if it is from the newest CA and not due for renewal. `server` is this server's URL and `servers` lists
+    /// all servers.
     ///
     /// # Errors
-    /// [`PkiError`] by the step that failed.
+    /// [`PkiError`] for the step that failed.
     pub fn write_admin_kubeconfig(
         &self,
         dir: &Path,
@@ -257,7 +257,7 @@ impl Pki {
         Ok(admin.path)
     }
 
-    /// The caller holds `replacing`.
+    /// Writes `admin.kubeconfig`. The caller must hold `replacing`.
     fn write_admin(&self, admin: &AdminKubeconfig) -> Result<(), PkiError> {
         let AdminKubeconfig {
             path,
@@ -278,7 +278,7 @@ impl Pki {
     }
 }
 
-/// The certificate that a server shows, and whether it had to be made.
+/// Loads or issues the server's certificate. Also returns whether it was newly issued.
 fn certificate_of(
     dir: &Path,
     authorities: &Authorities,
@@ -295,12 +295,12 @@ fn certificate_of(
     Ok((shown, is_new))
 }
 
-/// What these locks guard is plain memory, or files that are replaced whole.
+/// Locks a mutex, ignoring poisoning: these locks guard simple values, or files that are replaced atomically.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The SHA-256 of some bytes, in hex.
+/// The hex-encoded SHA-256 of `bytes`.
 #[must_use]
 pub fn sha256_hex(bytes: &[u8]) -> String {
     hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes))

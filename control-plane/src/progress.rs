@@ -8,11 +8,11 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::{Instant, timeout_at};
 
-/// Shared by the task that moves the bytes and the one that watches. Cheap to clone.
+/// Progress of a transfer, shared between the transferring task and its observer. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Progress(Arc<Mutex<(Report, Instant)>>);
 
-/// How far a transfer is.
+/// A snapshot of a transfer's progress.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Report {
     bytes: u64,
@@ -40,7 +40,7 @@ impl Progress {
         *active_at = Instant::now();
     }
 
-    /// Goes back to the position from which data is sent again.
+    /// Resets the byte count to the position from which data is resent.
     pub(crate) fn rewind(&self, position: u64) {
         self.lock().0.bytes = position;
     }
@@ -53,7 +53,7 @@ impl Progress {
         self.lock().0.retrying = cause;
     }
 
-    /// Runs `work` until it ends, or until no bytes were counted for `idle`.
+    /// Runs `work` to completion, or fails if no bytes are counted for `idle`.
     pub(crate) async fn unless_idle<T>(
         &self,
         idle: Duration,

@@ -1,13 +1,17 @@
-//! The way back after a disaster, offline: a cluster out of a backup, a group of one out of a
-//! survivor of a group that has lost its quorum.
+//! Offline disaster recovery: restores a cluster from a backup, or turns one survivor of a lost quorum into a
+//! single-server cluster.
 //!
-//! - `report`: what a stopped member has; - `decide`: who has the most and what would be lost, pure,
-//!   and `words`: the same for people; - `rebuild`: makes a survivor the only voter;
-//! - `restore`: writes a backup into an empty directory; - `doors`: who gets into what was restored; - `replay`: a state out of checkpoint and
-//!   log; - `list`: the list of servers in a state; - `place`: a server's data directory.
+//! - `report`: reads a stopped member's data.
+//! - `decide`: finds the most up-to-date survivor and what would be lost (pure).
+//! - `words`: explains that verdict to the operator.
+//! - `rebuild`: makes a survivor the only voter.
+//! - `restore`: writes a backup into an empty directory.
+//! - `doors`: revokes the join tokens of a restored state.
+//! - `list`: rewrites the member list in a state.
+//! - `place`: locks and prepares a data directory.
 //!
-//! Both ways, revisions go on a good deal further: somebody may have seen revisions that were lost,
-//! and must never see them again with another meaning.
+//! Both procedures advance the revision by a large margin. Clients may have seen revisions that were lost, and must
+//! never see them reused for other changes.
 
 use std::io;
 use std::path::PathBuf;
@@ -38,88 +42,87 @@ pub use report::{Found, Survivor, examine};
 pub use restore::{Restored, restore};
 pub use words::explain;
 
-/// How far revisions are moved on by default: as far as a busy cluster gets in some minutes, so
-/// that it is beyond whatever was acknowledged after the backup or by lost members, if a backup is
-/// not very old. A revision is a u64; there are enough of them.
+/// Default amount by which the revision is advanced. A busy cluster needs several minutes for this many writes, so it
+/// exceeds the writes lost with missing members or since a recent backup. Revisions are `u64` and will not run out.
 pub const REVISION_MARGIN: u64 = 1_000_000;
 
-/// Why a directory was not recovered or restored.
+/// Why a recovery or restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
-    /// There is no store.
-    #[error("{} holds no raft log; name the --data-dir of a server", dir.display())]
+    /// The directory contains no store.
+    #[error("{} holds no Raft log; pass the --data-dir of a server", dir.display())]
     NoStore {
-        /// The directory.
+        /// The data directory.
         dir: PathBuf,
     },
-    /// A server runs on the directory.
+    /// A server is running on the directory.
     #[error("a server is running on {}; stop it first", dir.display())]
     Running {
-        /// The directory.
+        /// The data directory.
         dir: PathBuf,
     },
-    /// The directory to restore into is in use.
-    #[error("{} is not empty; restore into a new directory, or move what is there away", dir.display())]
+    /// The directory to restore into is not empty.
+    #[error("{} is not empty; restore into a new directory, or move its contents away", dir.display())]
     NotEmpty {
-        /// The directory.
+        /// The data directory.
         dir: PathBuf,
     },
-    /// A restore broke off here.
+    /// An earlier restore into this directory was interrupted.
     #[error(
         "a restore into {} was not finished; run `skiff cluster restore` again",
         dir.display()
     )]
     Unfinished {
-        /// The directory.
+        /// The data directory.
         dir: PathBuf,
     },
     /// The backup is encrypted, and was read without its key.
-    #[error("the backup is encrypted: its state takes the key of the cluster's CA")]
+    #[error("the backup is encrypted; restoring it requires the key of the cluster's CA")]
     Sealed,
-    /// The CA is not the one that the backup belongs to, or key and certificate don't fit.
-    #[error("the CA is of no use: {0}")]
+    /// The CA is not the backup's, or its key and certificate do not match.
+    #[error("cannot use this CA: {0}")]
     Ca(&'static str),
     /// The store cannot be read.
-    #[error("read the store")]
+    #[error("cannot read the store")]
     Store(#[source] OpenError),
     /// The log cannot be read or written.
-    #[error("use the raft log")]
+    #[error("cannot access the Raft log")]
     Log(#[from] LogError),
     /// The log cannot be replayed.
     #[error(transparent)]
     Replay(#[from] skiff_store::replay::ReplayError),
     /// A checkpoint cannot be written.
-    #[error("write a checkpoint")]
+    #[error("cannot write a checkpoint")]
     Checkpoint(#[from] CheckpointError),
     /// The list of servers cannot be written.
-    #[error("write the list of servers")]
+    #[error("cannot write the list of servers")]
     List(#[source] Malformed),
-    /// Revisions would run out.
-    #[error("revision {revision} cannot be moved on by {margin}")]
+    /// Advancing the revision would overflow.
+    #[error("cannot advance revision {revision} by {margin}")]
     Revision {
-        /// What it is.
+        /// The current revision.
         revision: u64,
-        /// What was to be added.
+        /// The amount to add.
         margin: u64,
     },
     /// A file cannot be read or written.
-    #[error("{step} {}", path.display())]
+    #[error("cannot {step} {}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// With which file.
+        /// The file that it failed on.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// The name is none for a server.
+    /// The server name is invalid.
     #[error("{0}")]
     Name(String),
-    /// Which member the directory belongs to cannot be read or written.
+    /// The directory's member record cannot be read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// A key or certificate cannot be written.
-    #[error("write the cluster's keys")]
+    #[error("cannot write the cluster's keys")]
     Pki(#[from] PkiError),
 }

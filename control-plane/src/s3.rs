@@ -1,4 +1,4 @@
-//! A client for objects in S3: signed requests with retries. It knows nothing of what the objects hold.
+//! A minimal S3 client: signed object requests with retries. It is independent of the objects' content.
 
 mod config;
 mod download;
@@ -28,26 +28,26 @@ use retry::Retries;
 use sigv4::Call;
 pub(crate) use upload::uploads_ended;
 
-/// A connection that moves no bytes for this long is given up, and its request is retried.
+/// Idle timeout of a connection. After it, the request is retried.
 const IDLE_MAX: Duration = Duration::from_secs(120);
-/// The longest XML response.
+/// Size limit of an XML response.
 const XML_MAX: usize = 64 << 10;
 /// The progress of a request body is counted in chunks of this size.
 const CHUNK: usize = 64 << 10;
 
-/// One object of a bucket.
+/// A handle to one object in a bucket.
 pub(crate) struct S3Object {
     url: String,
-    /// Called for each request, because a transfer can outlast temporary keys.
+    /// Called for each request, because temporary credentials may be renewed during a transfer.
     settings: Box<dyn Fn() -> Settings + Send + Sync>,
     https: Https,
     progress: Progress,
-    /// Whether the endpoint has ever responded. Until then its address may be wrong.
+    /// Whether the endpoint has ever responded. Until then, failures may mean a wrong address and get fewer retries.
     has_responded: AtomicBool,
 }
 
 impl S3Object {
-    /// The object at `s3://BUCKET/KEY`.
+    /// Creates a handle to the object at `s3://BUCKET/KEY`.
     pub(crate) fn at(
         place: &str,
         settings: impl Fn() -> Settings + Send + Sync + 'static,
@@ -67,7 +67,7 @@ impl S3Object {
         }))
     }
 
-    /// Sends a request until it succeeds or fails for good, and reads the whole response.
+    /// Sends a request with retries and reads the whole response.
     async fn exchange(&self, call: &Call) -> Result<Response<String>, Failure> {
         let mut retries = Retries::default();
         loop {
@@ -81,14 +81,14 @@ impl S3Object {
     async fn exchange_once(&self, call: &Call) -> Result<Response<String>, Failure> {
         let (head, body) = self.send(call).await?.into_parts();
         let text = read_xml(body).await?;
-        // S3 sends the status 200 before it has done the work, so the body can still be an error.
+        // S3 may send status 200 before it has done the work, so the body can still be an error.
         if text.contains("<Error>") || !text.contains(call.expects) {
             return Err(Failure::of_response(&head, &text, &(self.settings)()));
         }
         Ok(Response::from_parts(head, text))
     }
 
-    /// Sends a request once. Returns a response with a successful status.
+    /// Sends a request once. An unsuccessful status is returned as an error.
     async fn send(&self, call: &Call) -> Result<Response<Body>, Failure> {
         let settings = (self.settings)();
         let signer = settings.signer().map_err(Failure::permanent)?;
@@ -109,7 +109,7 @@ impl S3Object {
         Err(Failure::of_response(&head, &text, &settings))
     }
 
-    /// A request body. One with a `position` in the object counts as progress while it is sent.
+    /// Builds a request body. If it has a `position` in the object, sending it is counted as progress.
     fn body(&self, bytes: Bytes, position: Option<u64>) -> Body {
         let Some(position) = position else {
             return bytes.into();
@@ -124,7 +124,7 @@ impl S3Object {
         Body::from_stream(stream::iter(chunks))
     }
 
-    /// Waits before the next attempt, or returns the failure if there is to be none.
+    /// Waits before the next attempt, or returns the failure if it must not be retried.
     async fn back_off(&self, retries: &mut Retries, failure: Failure) -> Result<(), Failure> {
         let has_responded = self.has_responded.load(Ordering::Relaxed);
         let Some(wait) = retries.next(&failure, has_responded, Instant::now(), rand::random())
@@ -142,7 +142,7 @@ impl S3Object {
     }
 }
 
-/// A request without headers of its own and without a body.
+/// A request with no extra headers and no body.
 fn call(method: Method, query: impl Into<String>) -> Call {
     Call {
         method,
@@ -168,7 +168,7 @@ async fn read_xml(body: Body) -> Result<String, Failure> {
     while let Some(chunk) = next_chunk(&mut body).await? {
         text.extend_from_slice(&chunk);
         if text.len() > XML_MAX {
-            return Err(Failure::permanent("the response is too long for S3"));
+            return Err(Failure::permanent("the response is too long to be from S3"));
         }
     }
     Ok(String::from_utf8_lossy(&text).into())

@@ -1,4 +1,4 @@
-//! Builds all parts of a server, connects them, and takes them down in order.
+//! Starts and wires up all parts of a server, and shuts them down in order.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -35,14 +35,14 @@ pub use error::ServerError;
 pub(crate) use opening::lock_data_dir;
 pub(crate) use place::host_name;
 
-/// How long a stopping server waits for its parts.
+/// How long a stopping server waits for each of its parts.
 const STOP_MAX: Duration = Duration::from_secs(5);
-/// How long another server may take to take the leadership over.
+/// Timeout for transferring leadership at shutdown.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 /// A running server.
 pub struct Server {
-    /// Its name among the servers.
+    /// The server's name in the cluster.
     pub name: String,
     /// The address it listens on.
     pub address: SocketAddr,
@@ -50,9 +50,9 @@ pub struct Server {
     pub url: String,
     /// The URL for agents and other servers.
     pub advertised_url: String,
-    /// Whether this start has created the cluster.
+    /// Whether this start created the cluster.
     pub created_cluster: bool,
-    /// The administrator's kubeconfig.
+    /// Path of the admin kubeconfig.
     pub kubeconfig: PathBuf,
     /// The file with the agents' join token.
     pub agent_token: PathBuf,
@@ -69,10 +69,10 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server; when this returns, it answers.
+    /// Starts a server. It accepts requests when this returns.
     ///
     /// # Errors
-    /// [`ServerError`] by the step that failed; nothing is left running.
+    /// [`ServerError`] for the step that failed; nothing is left running.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
         let (network, audit, oidc) = config.check()?;
         let dir = config.data_dir.as_path();
@@ -141,15 +141,14 @@ impl Server {
         &self.store
     }
 
-    /// Where a gateway in this process says up to which revision it follows the endpoints; while it
-    /// says nothing, nobody waits for it.
+    /// Channel on which a gateway in this process reports the revision up to which it has applied endpoint changes.
+    /// Until it reports, nothing waits for it.
     #[must_use]
     pub fn gateway_applied(&self) -> watch::Sender<Revision> {
         self.applied.gateway()
     }
 
-    /// Hands the leadership over if there is somebody to take it, stops serving, then closes the
-    /// store.
+    /// Transfers leadership if another voter exists, stops serving, then closes the store.
     pub async fn stop(self) {
         self.hand_over().await;
         self.stop.cancel();
@@ -165,20 +164,20 @@ impl Server {
         drop(tokio::time::timeout(STOP_MAX, flushing).await);
     }
 
-    /// So that nobody has to wait for an election.
+    /// Transfers leadership before stopping, so that clients need not wait for an election.
     async fn hand_over(&self) {
         if !self.store.is_leader() || self.store.status().voters.len() < 2 {
             return;
         }
         match tokio::time::timeout(HAND_OVER_MAX, self.cluster.hand_over()).await {
-            Ok(Ok(leader)) => tracing::info!(leader, "handed the leadership over"),
-            Ok(Err(err)) => tracing::warn!(error = %err, "could not hand the leadership over"),
-            Err(_) => tracing::warn!("nobody took the leadership over in time"),
+            Ok(Ok(leader)) => tracing::info!(leader, "transferred leadership"),
+            Ok(Err(err)) => tracing::warn!(error = %err, "cannot transfer leadership"),
+            Err(_) => tracing::warn!("leadership transfer timed out"),
         }
     }
 }
 
-/// How clients on this machine reach the server.
+/// The address at which clients on this machine reach the server.
 fn local_name(address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         SocketAddr::new(Ipv4Addr::LOCALHOST.into(), address.port())

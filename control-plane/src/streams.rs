@@ -1,6 +1,6 @@
-//! Sessions of clients with pods: exec, attach and port-forward. A [`Session`] is one request to the pod's
-//! agent; `websocket` and `spdy` translate the clients' protocols to it.
-//! Nothing is stored, so every server serves sessions. Every queue is short: a slow end holds the other back.
+//! Client sessions with pods: exec, attach and port-forward. A [`Session`] is one request to the pod's agent;
+//! `websocket` and `spdy` translate the client protocols to it. Sessions store nothing, so any server can serve them.
+//! All queues are short, so a slow side applies backpressure to the other.
 
 pub(crate) mod spdy;
 pub(crate) mod websocket;
@@ -19,12 +19,12 @@ use tokio::sync::mpsc;
 
 use crate::nodes::{Caller, Nodes, Pipe};
 
-/// Messages of a client that wait for the agent.
+/// Number of client messages buffered for the agent.
 const QUEUE: usize = 4;
-/// How long a pod may take to read the last input of a client that has left.
+/// How long a pod may take to read the remaining input after the client has disconnected.
 const LEAVE_MAX: Duration = Duration::from_secs(10);
 
-/// The way to a pod.
+/// Identifies a pod's node and the user, for opening sessions to the pod.
 #[derive(Clone)]
 pub(crate) struct PodLink {
     pub(crate) nodes: Nodes,
@@ -40,7 +40,7 @@ impl PodLink {
     /// Opens a session.
     ///
     /// # Errors
-    /// The agent cannot be reached, or refuses.
+    /// If the agent is unreachable or rejects the session.
     pub(crate) async fn open(&self, target: &Target) -> Result<Session, Status> {
         let (path, first) = (
             format!("/pods/{}/session", self.uid),
@@ -58,7 +58,7 @@ impl PodLink {
             .map(Session)
     }
 
-    /// Carries one connection to a port. Returns the words for the client if the connection failed.
+    /// Forwards one connection to a pod's port. Returns an error message for the client if it failed.
     async fn forward(
         &self,
         port: u16,
@@ -79,8 +79,9 @@ impl PodLink {
 }
 
 impl Session {
-    /// Carries messages both ways. Returns how the session ended; `None` if the client left first, which the end
-    /// of `inputs` says. `frame` encodes the data of a channel, if the client has that channel.
+    /// Relays messages in both directions. Returns how the session ended, or `None` if the client disconnected first,
+    /// which closes `inputs`. `frame` encodes a channel's data, or returns `None` if the client did not open that
+    /// channel.
     async fn run(
         self,
         mut inputs: mpsc::Receiver<Input>,
@@ -90,7 +91,7 @@ impl Session {
         let (mut from, mut to) = self.0.into_inner();
         let up = async {
             while let Some(input) = inputs.recv().await {
-                // The other direction reports a broken request.
+                // A broken connection is reported by the reading direction.
                 drop(to.write_all(&record::encode(input.encode())).await);
             }
             drop(to.shutdown().await);
@@ -120,14 +121,15 @@ impl Session {
     }
 }
 
-/// Reads from a client while its sessions run. The sessions outlast the reading: they deliver the last input.
+/// Runs `reading` concurrently with `sessions`, and returns when `sessions` completes. Sessions continue after the
+/// reading has ended, to deliver the remaining input.
 async fn beside<T>(
     reading: impl Future<Output = io::Result<()>>,
     sessions: impl Future<Output = T>,
 ) -> T {
     let reading = async {
         if let Err(error) = reading.await {
-            tracing::debug!(%error, "the client of a session broke off");
+            tracing::debug!(%error, "a session's client disconnected with an error");
         }
         pending().await
     };
@@ -137,7 +139,7 @@ async fn beside<T>(
     }
 }
 
-/// Hands input to a session. A session that has ended needs none.
+/// Sends input to a session. Input for a session that has ended is dropped.
 async fn deliver(session: Option<&mpsc::Sender<Input>>, input: Option<Input>) {
     if let (Some(session), Some(input)) = (session, input) {
         drop(session.send(input).await);

@@ -1,14 +1,14 @@
-//! One CA in the place of another, while the cluster runs: how far that is. It is kept in the Secret
-//! `kube-system/skiff-ca`, and each server follows it by itself. Pure.
+//! The state of a CA rotation, stored in the Secret `kube-system/skiff-ca`. Each server applies it independently. No
+//! I/O.
 //!
-//! | stage | trusted | servers show certificates of | clients get those of |
+//! | stage | trusted | signs server certificates | signs client certificates |
 //! |---|---|---|---|
 //! | introduced | both | the old CA | the new CA |
 //! | in use | both | the new CA | the new CA |
 //! | settled | the new CA | the new CA | the new CA |
 //!
-//! A server that trusts one CA alone must never meet one that shows the other. So the next stage begins only
-//! when every server has followed to the one before.
+//! A server must never meet a peer whose certificate is from a CA that it does not trust. So a stage begins only after
+//! every server has applied the previous one.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,46 +19,46 @@ use skiff_engine::{Draft, Stamper, State, Write};
 
 use crate::credentials::has_agent;
 
-/// The servers' format since which they follow a succession.
+/// First format version in which servers support CA rotation.
 pub(crate) const FOLLOWED_SINCE: u16 = 4;
 
-/// The namespace and name of the Secret. No node can read it, whatever its pods name.
+/// Namespace and name of the Secret. Nodes can never read it, even if their pods reference it.
 const SECRET: (&str, &str) = ("kube-system", "skiff-ca");
 const TYPE: &str = "skiff.io/ca";
 
-/// How far it is, counted from the first succession on. A server never goes back: its own state may be older
-/// than its keys.
+/// The current stage and step of CA rotation. Steps are counted across all rotations. A server never goes back a step,
+/// because its state may be older than its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Succession {
     pub(crate) step: u64,
     pub(crate) stage: Stage,
 }
 
-/// What is trusted, and whose certificates are shown. All certificates and keys are PEM.
+/// A stage of CA rotation. All certificates and keys are in PEM.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// Both CAs are trusted; the servers still show certificates of the old one.
+    /// Both CAs are trusted; the servers still present certificates from the old one.
     Introduced {
-        /// The new CA.
+        /// The new CA's certificate.
         ca: String,
-        /// Its private key.
+        /// The new CA's private key.
         key: String,
     },
-    /// The servers show certificates of the new CA; the old one is still trusted.
+    /// The servers present certificates from the new CA; the old one is still trusted.
     InUse {
-        /// The new CA.
+        /// The new CA's certificate.
         ca: String,
-        /// The CA that it takes the place of.
+        /// The old CA's certificate.
         old: String,
     },
-    /// This CA alone is trusted.
+    /// Only the new CA is trusted.
     Settled {
-        /// The CA.
+        /// The new CA's certificate.
         ca: String,
     },
 }
 
-/// Never shows a key.
+/// Prints only the stage's name, never a key.
 impl std::fmt::Debug for Stage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.word())
@@ -66,7 +66,7 @@ impl std::fmt::Debug for Stage {
 }
 
 impl Stage {
-    /// Its name, in the Secret and for people.
+    /// The stage's name, as stored in the Secret and shown to users.
     pub(crate) const fn word(&self) -> &'static str {
         match self {
             Self::Introduced { .. } => "introduced",
@@ -84,18 +84,18 @@ impl Stage {
     }
 }
 
-/// Whether this is the Secret with the new CA's key.
+/// Whether this is the rotation Secret, which may hold the new CA's key.
 pub(crate) fn is_kept_in(namespace: &str, name: &str) -> bool {
     (namespace, name) == SECRET
 }
 
-/// Where the Secret is.
+/// Key of the rotation Secret.
 pub(crate) fn key() -> Key {
     Key::new(Kind::Secret, SECRET.0, SECRET.1)
 }
 
 impl Succession {
-    /// The succession that a state tells of; `None` if the cluster has its first CA.
+    /// Reads the rotation from the state; `None` if the CA has never been rotated.
     pub(crate) fn read(state: &State) -> Option<Self> {
         let secret = state.get(&key())?;
         let text = |name: &str| entry(secret, name);
@@ -117,7 +117,7 @@ impl Succession {
         Some(Self { step, stage })
     }
 
-    /// The write that makes this the state's, in the place of what was read from it.
+    /// The write that stores this rotation step, replacing the one in `state`.
     pub(crate) fn write(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
         let draft = match state.get(&key()) {
             Some(old) => Draft::of(old),
@@ -132,7 +132,7 @@ impl Succession {
         draft.with("data", data.into()).write()
     }
 
-    /// Whether one CA is taking the place of another at the moment.
+    /// Whether a rotation is in progress.
     pub(crate) const fn is_under_way(&self) -> bool {
         match self.stage {
             Stage::Introduced { .. } | Stage::InUse { .. } => true,
@@ -141,14 +141,14 @@ impl Succession {
     }
 }
 
-/// The nodes that have a certificate, by name.
+/// Names of the nodes that have a certificate.
 pub(crate) fn certified(state: &State) -> Vec<String> {
     let nodes = state.list(Kind::Node, None);
     let nodes = nodes.filter(|node| is_certified(node));
     nodes.map(|node| node.key().name.to_string()).collect()
 }
 
-/// Those of them whose certificate is not of the CA with this hash.
+/// Names of the nodes whose certificate is not from the CA with this hash.
 pub(crate) fn dependents(state: &State, ca_hash: &str) -> Vec<String> {
     let nodes = state.list(Kind::Node, None);
     let by_other = |node: &&Object| {
@@ -158,7 +158,7 @@ pub(crate) fn dependents(state: &State, ca_hash: &str) -> Vec<String> {
     nodes.map(|node| node.key().name.to_string()).collect()
 }
 
-/// Whether an agent has joined as this node: others were made by hand.
+/// Whether an agent has joined as this node. Other Nodes were created manually.
 fn is_certified(node: &Object) -> bool {
     node.node()
         .is_some_and(|known| !known.public_keys.is_empty())

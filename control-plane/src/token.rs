@@ -1,7 +1,9 @@
-//! Join tokens: `ID.SECRET.CA-HASH`, kept as Secrets of type `bootstrap.kubernetes.io/token` in
-//! `kube-system`, as kubeadm does, so that they are replicated, listed and revoked like any object.
-//! Only the hash of the secret part is stored. A token is for agents or for servers, never for both:
-//! whoever joins as a server gets the CA's key. It lives for a day unless somebody wants it otherwise.
+//! Join tokens, of the form `ID.SECRET.CA-HASH`. As in kubeadm, they are stored as Secrets of type
+//! `bootstrap.kubernetes.io/token` in `kube-system`, so they are replicated, listed and revoked like any object. Only a
+//! hash of the secret part is stored.
+//!
+//! A token is for either agents or servers, because a joining server receives the CA's key. The default lifetime is one
+//! day.
 
 use std::time::Duration;
 
@@ -13,30 +15,31 @@ use skiff_engine::{Draft, Stamper, State, Write};
 
 use crate::pki::sha256_hex;
 
-/// What the names of their Secrets begin with.
+/// Name prefix of token Secrets.
 const PREFIX: &str = "bootstrap-token-";
-/// So long after its end a token is still known, for its user to be told that it expired.
+/// How long an expired token is kept, so that its user gets an "expired" error instead of "unknown".
 const KEPT: Duration = Duration::from_secs(24 * 3600);
-/// How long a token lives, if nobody says otherwise; Kubernetes' own default.
+/// Default token lifetime, as in Kubernetes.
 pub(crate) const LIFE: Duration = Duration::from_secs(24 * 3600);
-/// The type of Secrets that are tokens.
+/// The type of token Secrets.
 const TYPE: &str = "bootstrap.kubernetes.io/token";
-/// The field with its end.
+/// Secret key with the token's expiry time.
 const EXPIRATION: &str = "expiration";
-/// The field that says what it was made for. Tokens from before they had one lived for a year.
+/// Secret key with the token's purpose. Tokens without it are from older versions, which gave them a lifetime of a
+/// year.
 const DESCRIPTION: &str = "description";
 
 /// Who may join with a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Usage {
-    /// Agents, as nodes.
+    /// Agents, which join as nodes.
     Agent,
-    /// Servers of the control plane.
+    /// Control plane servers.
     Server,
 }
 
 impl Usage {
-    /// The file in a server's data directory that holds a token for this.
+    /// The file in a server's data directory that holds a token for this usage.
     #[must_use]
     pub const fn file(self) -> &'static str {
         match self {
@@ -45,7 +48,7 @@ impl Usage {
         }
     }
 
-    /// The field of the Secret that allows it.
+    /// The Secret key that enables this usage.
     const fn field(self) -> &'static str {
         match self {
             Self::Agent => "usage-skiff-join-node",
@@ -53,7 +56,7 @@ impl Usage {
         }
     }
 
-    /// Reads `agent` or `server`.
+    /// Parses `agent` or `server`.
     pub(crate) fn parse(word: &str) -> Option<Self> {
         match word {
             "agent" => Some(Self::Agent),
@@ -70,28 +73,28 @@ impl Usage {
     }
 }
 
-/// What a token is good for.
+/// The usage, expiry and description of a new token.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
-    /// For whom.
+    /// Who may join with the token.
     pub(crate) usage: Usage,
-    /// Until when; `None` is without end.
+    /// When the token expires; `None` for never.
     pub(crate) expires: Option<Millis>,
-    /// What it was made for, for people.
+    /// Human-readable purpose of the token.
     pub(crate) description: String,
 }
 
-/// A join token in its parts.
+/// A parsed join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// Names the Secret; no secret itself.
+    /// The public part, which names the token's Secret.
     pub id: String,
     secret: String,
     ca_hash: String,
 }
 
 impl Token {
-    /// A new token for the CA with this hash.
+    /// Generates a token for the CA with this hash.
     #[must_use]
     pub fn generate(ca_hash: &str) -> Self {
         let id: u32 = rand::random();
@@ -103,7 +106,7 @@ impl Token {
         }
     }
 
-    /// Reads the text form.
+    /// Parses `ID.SECRET.CA-HASH`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.trim().split('.').map(str::to_owned);
@@ -120,7 +123,7 @@ impl Token {
         (whole && parts.next().is_none()).then_some(token)
     }
 
-    /// The text form.
+    /// Formats the token as `ID.SECRET.CA-HASH`.
     #[must_use]
     pub fn text(&self) -> String {
         format!("{}.{}.{}", self.id, self.secret, self.ca_hash)
@@ -132,13 +135,13 @@ impl Token {
         &self.ca_hash
     }
 
-    /// Where its Secret is.
+    /// Key of the token's Secret.
     #[must_use]
     pub fn key(&self) -> Key {
         Key::new(Kind::Secret, "kube-system", &format!("{PREFIX}{}", self.id))
     }
 
-    /// The Secret to store.
+    /// Builds the Secret that registers the token.
     #[must_use]
     pub(crate) fn draft(&self, terms: &Terms, stamper: &mut Stamper) -> Draft {
         let key = self.key();
@@ -157,24 +160,24 @@ impl Token {
             .with("data", data)
     }
 
-    /// Whether the state knows this token, it is for this and has not expired.
+    /// Checks that the token is registered, unexpired and valid for `usage`.
     ///
     /// # Errors
-    /// A 401 `Status` that says which, and what to do.
+    /// A 401 `Status` with the cause and the command that creates a new token.
     pub(crate) fn verify(&self, usage: Usage, state: &State, now: Millis) -> Result<(), Status> {
         let new = match usage {
             Usage::Agent => "skiff token create",
             Usage::Server => "skiff token create --for-server",
         };
         let refuse = |why: String| {
-            let message = format!("{why}; make a new one: {new}");
+            let message = format!("{why}; create a new one: {new}");
             Err(Status::failure(Reason::Unauthorized, message))
         };
         let unknown = "the join token is not known to this cluster, or was revoked".to_owned();
         let Some(secret) = state.get(&self.key()) else {
             return refuse(unknown);
         };
-        // Hashes are compared, so the time that the comparison takes tells nothing of the secret.
+        // Hashes are compared, so the comparison's timing reveals nothing about the secret.
         let hash = sha256_hex(self.secret.as_bytes());
         if field(secret, "token-hash").as_deref() != Some(hash.as_str())
             || secret
@@ -188,14 +191,17 @@ impl Token {
             return refuse("the join token has expired".to_owned());
         }
         if field(secret, usage.field()).as_deref() != Some("true") {
-            return refuse(format!("with this join token {} cannot join", usage.whom()));
+            return refuse(format!(
+                "wrong kind of join token: it is not valid for {}",
+                usage.whom()
+            ));
         }
         Ok(())
     }
 }
 
-/// The writes that remove the tokens that expired long before `now`, and give those an end that were
-/// made for a year.
+/// Returns writes that delete long-expired tokens and shorten the one-year tokens of older versions to the default
+/// lifetime.
 #[must_use]
 pub(crate) fn sweep(state: &State, now: Millis) -> Vec<Write> {
     let secrets = state.list(Kind::Secret, Some("kube-system"));
@@ -217,7 +223,7 @@ pub(crate) fn sweep(state: &State, now: Millis) -> Vec<Write> {
     old.collect()
 }
 
-/// The writes that make all tokens void.
+/// Returns writes that delete all tokens.
 #[must_use]
 pub(crate) fn revoke_all(state: &State) -> Vec<Write> {
     let secrets = state.list(Kind::Secret, Some("kube-system"));
@@ -285,14 +291,14 @@ mod tests {
                 &token,
                 Server,
                 0,
-                Some("a server cannot join; make a new one: skiff token create --for-server"),
+                Some("not valid for a server; create a new one: skiff token create --for-server"),
             ),
             (
                 "a server's for an agent",
                 &other,
                 Agent,
                 0,
-                Some("an agent cannot join; make a new one: skiff token create"),
+                Some("not valid for an agent; create a new one: skiff token create"),
             ),
         ];
         for (name, token, usage, now, expected) in cases {

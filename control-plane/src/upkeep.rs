@@ -1,6 +1,7 @@
-//! What a server does for itself while it runs: tells the leader when its name or address changed,
-//! keeps its files up to date (who it is, the kubeconfig, the tokens), renews its certificate, follows when
-//! the cluster's CA is replaced, and says how far it has come. Each pass looks at everything; a failure is tried again by the next.
+//! Background maintenance of a server: announces name and address changes, rewrites its local files (member record,
+//! kubeconfig, join tokens), renews its certificate, applies CA rotation steps and logs its join progress.
+//!
+//! Each pass checks everything, so a failed step is retried by the next pass.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,56 +22,56 @@ use crate::members::roster::Roster;
 use crate::members::{Formats, List, Member, Members, Role, role, urls};
 use crate::nodes::Nodes;
 
-/// What changes is announced this soon, or a lost wake-up noticed.
+/// Interval between passes. Also limits the delay after a lost wake-up.
 const PACE: Duration = Duration::from_secs(1);
-/// Certificates live for months; tokens that have expired do no harm.
+/// Interval for renewing certificates and deleting expired tokens. Neither is urgent.
 const RENEWAL: Duration = Duration::from_secs(3600);
-/// A CA with less time than this is warned of: replacing it is a day's work, and has to be planned.
+/// Warn when the CA expires within this time. A rotation takes about a day and must be scheduled.
 const CA_LEFT: Duration = Duration::from_secs(365 * 24 * 3600);
-/// How often it is warned of.
+/// Interval between CA expiry warnings.
 const CA_REMINDER: Duration = Duration::from_secs(24 * 3600);
-/// New tokens reach this server's state within this.
+/// Time allowed for new tokens to reach this server's state before they are requested again.
 const TOKENS_MAX: Duration = Duration::from_secs(10);
 
-/// All that it takes care of.
+/// The maintenance loop of a server.
 pub(crate) struct Upkeep {
     pub cluster: Cluster,
-    /// The agents, which are told when the CA is replaced.
+    /// The connected agents, which are notified of CA rotation steps.
     pub nodes: Nodes,
     pub roster: Roster,
     /// The data directory.
     pub dir: PathBuf,
     /// This server's own URL, for the kubeconfig.
     pub url: String,
-    /// This server as it wants to be known.
+    /// The member entry that this server should have.
     pub me: Member,
-    /// The network's settings as this server was told, for a cluster that has none yet.
+    /// The configured network settings, used if the cluster has none yet.
     pub network: Settings,
-    /// The level of Pod Security that it was told, for namespaces without a label.
+    /// The configured Pod Security level for namespaces without a label.
     pub pod_security: Option<Level>,
-    /// The voters with which the raft group began.
+    /// The initial voters of the Raft group.
     pub founders: Vec<u64>,
 }
 
-/// What was said or written last, so that it is not said or written again.
+/// State kept between passes, to avoid repeating writes and log lines.
 #[derive(Default)]
 struct Memory {
-    /// What the files say: the revision of the servers' list, the servers, the step of the succession.
+    /// The member list revision, members and CA rotation step that the local files were last written for.
     written: Option<(u64, Arc<Members>, u64)>,
     trouble: Option<String>,
     stage: Option<Stage>,
     renewed: Option<Instant>,
-    /// When the end of the CA was warned of last.
+    /// When the CA expiry warning was last logged.
     reminded: Option<Instant>,
-    /// When tokens were made last.
+    /// When join tokens were last requested.
     tokens: Option<Instant>,
-    /// Whether the certificate is good for the names of the API service.
+    /// Whether the certificate already covers the names of the `kubernetes` Service.
     named: bool,
-    /// Whether the system's objects were looked at since this server leads.
+    /// Whether the system objects were checked since this server became leader.
     ensured: bool,
 }
 
-/// How far a server that joined has come.
+/// How far a server has progressed in joining.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Receiving,
@@ -80,7 +81,7 @@ enum Stage {
 }
 
 impl Upkeep {
-    /// Runs until `stop`.
+    /// Runs until `stop` is cancelled.
     pub(crate) async fn run(self, stop: CancellationToken) {
         stop.run_until_cancelled(self.look()).await;
     }
@@ -92,13 +93,13 @@ impl Upkeep {
         loop {
             if let Err(trouble) = self.pass(&mut memory).await {
                 if memory.trouble.as_ref() != Some(&trouble) {
-                    tracing::warn!(trouble, "will try again");
+                    tracing::warn!(error = trouble, "server maintenance failed; will retry");
                 }
                 memory.trouble = Some(trouble);
             } else {
                 memory.trouble = None;
             }
-            // Whichever comes first; a watch whose sender is gone means that the server stops.
+            // Wait for the interval or a change. A closed channel means that the server is stopping.
             tokio::select! {
                 () = tokio::time::sleep(PACE) => {}
                 changed = members.changed() => if changed.is_err() { return },
@@ -133,7 +134,7 @@ impl Upkeep {
         self.keep_tokens(memory, &state).await
     }
 
-    /// Writes down who the servers are, where a restart and the client find it.
+    /// Saves the member list to `member.json` for restarts and to the admin kubeconfig for clients.
     fn write_files(&self, memory: &mut Memory) -> Result<(), String> {
         let step = self.cluster.pki().authorities().step();
         let now = (self.roster.revision(), self.roster.members(), step);
@@ -168,7 +169,7 @@ impl Upkeep {
         written.map(drop).map_err(|err| chain(&err))
     }
 
-    /// Sees to it that the list has this server as it is.
+    /// Announces this server if its entry in the member list is missing or out of date.
     async fn be_known(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
         let leads = self.cluster.store().is_leader();
         if leads && !memory.ensured {
@@ -176,7 +177,7 @@ impl Upkeep {
         }
         memory.ensured = leads;
         let list = List::read(state);
-        // What an old state says is no news.
+        // A follower whose state is stale cannot tell whether its entry is wrong.
         let outdated = !leads && list.revision().0 < self.roster.revision();
         if outdated || list.members.get(&self.me.id) == Some(&self.me) {
             return Ok(());
@@ -192,7 +193,8 @@ impl Upkeep {
         self.announce(&announcement).await
     }
 
-    /// Keeps the service that stands for the API servers, and answers to its names.
+    /// On the leader, reconciles the system objects. On every server, adds the `kubernetes` Service's names to the
+    /// certificate.
     async fn keep_network(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
         let store = self.cluster.store();
         if store.is_leader() {
@@ -207,14 +209,14 @@ impl Upkeep {
         let (dns, ip) = bootstrap::network::names(&settings);
         let covered = self.cluster.pki().cover(dns, ip);
         if covered.map_err(|err| chain(&err))? {
-            tracing::info!(%ip, "the server's certificate is good for the API service");
+            tracing::info!(%ip, "reissued the server's certificate to cover the kubernetes Service");
         }
         memory.named = true;
         Ok(())
     }
 
-    /// Tells the leader, or else anybody who may know it: whoever moved is not found by its leader,
-    /// so that it does not hear who leads.
+    /// Sends the announcement to the leader, or else to any other server. After an address change the leader cannot
+    /// reach this server, so this server may not know the leader.
     async fn announce(&self, announcement: &Announcement) -> Result<(), String> {
         let members = self.roster.members();
         let leader = self.cluster.store().status().leader;
@@ -233,13 +235,13 @@ impl Upkeep {
         trouble
     }
 
-    /// The leader, as the newest list knows it.
+    /// The leader's entry in the latest member list.
     fn leader(&self) -> Option<Member> {
         let leader = self.cluster.store().status().leader?;
         self.roster.members().get(&leader).cloned()
     }
 
-    /// Replaces what is in the last third of its life, and sweeps what is over.
+    /// Renews certificates that are in the last third of their lifetime. On the leader, also deletes expired tokens.
     async fn renew(&self) -> Result<(), String> {
         let renewed = self.cluster.pki().renew_if_due(SystemTime::now());
         if renewed.map_err(|err| chain(&err))? {
@@ -252,7 +254,7 @@ impl Upkeep {
         Ok(())
     }
 
-    /// Warns of a CA that ends soon.
+    /// Logs a warning if the CA expires soon.
     fn remind(&self, memory: &mut Memory) {
         let recent = memory.reminded.is_some_and(|at| at.elapsed() < CA_REMINDER);
         let end = self.cluster.pki().authorities().signing().end();
@@ -262,15 +264,15 @@ impl Upkeep {
         memory.reminded = Some(Instant::now());
         tracing::warn!(
             end = end.rfc3339(),
-            "the cluster's CA ends within a year, and every certificate with it; replace it: skiff cluster \
-             rotate-ca"
+            "the cluster's CA expires within a year, which will invalidate all certificates; rotate it: \
+                 skiff cluster rotate-ca"
         );
     }
 
-    /// Sees to it that the tokens in the data directory are good, also when somebody revoked them.
+    /// Replaces the join tokens in the data directory if they are missing, revoked or about to expire.
     async fn keep_tokens(&self, memory: &mut Memory, state: &State) -> Result<(), String> {
         let store = self.cluster.store();
-        // A state that is still on its way knows no tokens at all.
+        // A state that is still catching up may not contain the tokens yet.
         let knows = store.is_leader() || is_caught_up(&store.status());
         let recent = memory.tokens.is_some_and(|at| at.elapsed() < TOKENS_MAX);
         let now = now();
@@ -296,7 +298,7 @@ impl Upkeep {
         tokens.save(&self.dir).map_err(|err| chain(&err))
     }
 
-    /// What only the leader can write.
+    /// Creates missing system objects and join tokens. Leader only.
     async fn ensure(&self) -> Result<(), String> {
         let store = self.cluster.store();
         let ensured = bootstrap::ensure(
@@ -309,7 +311,7 @@ impl Upkeep {
         ensured.await.map_err(|err| chain(&err))
     }
 
-    /// Says how far this server has come, once for each step.
+    /// Logs this server's join stage whenever it changes.
     fn tell_stage(&self, memory: &mut Memory, state: &State, status: &RaftStatus) {
         let listed = crate::members::of(state);
         let found = stage(&listed, status, self.me.id);
@@ -319,9 +321,14 @@ impl Upkeep {
         let member = self.me.id;
         match found {
             Some(Stage::Receiving) => tracing::info!(member, "receiving the cluster's state"),
-            Some(Stage::CaughtUp) => tracing::info!(member, "caught up; the leader gives the vote"),
-            // That a founder has a vote is no news.
-            Some(Stage::Voter) if memory.stage.is_some() => tracing::info!(member, "has a vote"),
+            Some(Stage::CaughtUp) => tracing::info!(
+                member,
+                "caught up; waiting for the leader to promote this server to voter"
+            ),
+            // Skip servers that were already voters at startup.
+            Some(Stage::Voter) if memory.stage.is_some() => {
+                tracing::info!(member, "this server is now a voter")
+            }
             Some(Stage::Voter) | None => {}
             Some(Stage::Removed) => tracing::warn!(
                 member,
@@ -341,21 +348,21 @@ fn is_caught_up(status: &RaftStatus) -> bool {
     status.leader.is_some() && status.commit > 0 && status.applied >= status.commit
 }
 
-/// How far a server has come; `None` while that can't be told.
+/// Determines a server's join stage; `None` if it cannot be determined yet.
 fn stage(listed: &Members, status: &RaftStatus, me: u64) -> Option<Stage> {
     match role(status, me) {
         Some(Role::Leader | Role::Voter) => Some(Stage::Voter),
         Some(Role::Learner) if is_caught_up(status) => Some(Stage::CaughtUp),
         Some(Role::Learner) => Some(Stage::Receiving),
-        // Whoever has not heard of itself yet is on the way in, or was on the way out: the list
-        // that is known by then tells.
+        // A server that is not in its own Raft configuration is either still joining or was removed. The member list
+        // tells which.
         None if status.commit == 0 || listed.is_empty() => Some(Stage::Receiving),
         None if listed.contains_key(&me) => None,
         None => is_caught_up(status).then_some(Stage::Removed),
     }
 }
 
-/// An error and its causes in one line.
+/// Formats an error and its causes on one line.
 fn chain(err: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(err.source(), |cause| cause.source());
     causes.fold(err.to_string(), |line, cause| format!("{line}: {cause}"))

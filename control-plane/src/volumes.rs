@@ -1,12 +1,13 @@
-//! The paths behind `skiff volume`.
+//! The routes behind `skiff volume`.
 //!
-//! `POST /skiff/v1/volumes/step?namespace=N&claim=C` takes a [`Step`] on the leader, and answers `{"copy": NAME}`.
-//! `POST /skiff/v1/volumes/data?from=PLACE&to=PLACE` copies data through any server, and answers `{"taken": TIME}`.
-//! A place is `pv/NAME` or `s3://BUCKET/KEY`. Without `from` the request's body is the archive. Without `to` the
-//! answer is. If the archive notes a defect, the answer also has `"warning": TEXT`.
+//! `POST /skiff/v1/volumes/step?namespace=N&claim=C` performs a [`Step`] on the leader and returns `{"copy": NAME}`.
 //!
-//! With `to` and `progress=true` the answer begins at once. It has a line `{"bytes": N}` each second, with `total` and
-//! `retrying` where they apply. Its last line is the result, or `{"error": STATUS}`.
+//! `POST /skiff/v1/volumes/data?from=LOCATION&to=LOCATION` copies data through any server and returns `{"taken":
+//! TIME}`. A location is `pv/NAME` or `s3://BUCKET/KEY`. Without `from`, the request body is the archive. Without `to`,
+//! the response body is the archive. If the archive records a defect, the response also has `"warning": TEXT`.
+//!
+//! With `to` and `progress=true`, the response starts immediately. It has one line `{"bytes": N}` per second, with
+//! `total` and `retrying` where they apply. The last line is the result or `{"error": STATUS}`.
 
 pub(crate) mod chores;
 mod transfer;
@@ -35,16 +36,16 @@ use crate::nodes::Nodes;
 use crate::progress::Progress;
 use transfer::Transfer;
 
-/// The path that archives take.
+/// Path of the route that transfers archives.
 pub(crate) const DATA: &str = "/skiff/v1/volumes/data";
-/// Archives of clients that pass through at once. One on its way to a bucket holds a part in memory.
+/// Maximum number of concurrent client transfers. Each upload to S3 holds one part in memory.
 const TRANSFERS_MAX: usize = 4;
-/// Between two lines of progress.
+/// Interval between progress lines.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// Attempts at a write whose objects keep changing.
+/// Maximum attempts at a write that keeps conflicting.
 const ATTEMPTS: usize = 5;
 
-/// The route of steps.
+/// The route for volume steps.
 pub(crate) fn steps(store: Store) -> Router {
     let answer = async |Shared(store): Shared<Store>, RawQuery(query): RawQuery, body: Bytes| {
         step(&store, query.as_deref(), &body)
@@ -56,7 +57,7 @@ pub(crate) fn steps(store: Store) -> Router {
         .with_state(store)
 }
 
-/// The route of data. It takes bodies of any length, so nothing may collect them before.
+/// The route for volume data. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn data(store: Store, nodes: Nodes) -> Router {
     let shared = (
         Transfer { store, nodes },
@@ -129,7 +130,7 @@ async fn copy(
     }
 }
 
-/// A response that reports on a copy while it runs. Dropping the response cancels the copy.
+/// A response that streams progress while a copy runs. Dropping the response cancels the copy.
 fn with_progress(
     copying: futures_util::future::BoxFuture<'static, Result<Value, Refused>>,
     progress: Progress,
@@ -149,12 +150,12 @@ fn with_progress(
     with_body(StatusCode::OK, media, Body::from_stream(lines))
 }
 
-/// A refusal that no client repeats by itself.
+/// A 400, which clients do not retry automatically.
 fn bad(error: impl ToString) -> Refused {
     refuse(Reason::BadRequest, error.to_string())
 }
 
-/// Takes a step. Returns the key of its copy.
+/// Performs a step, retrying on conflict. Returns the key of the volume copy that it wrote.
 async fn take(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
     for _ in 0..ATTEMPTS {
         let write = copies::decide(&store.state(), claim, step, &mut stamper())
@@ -164,10 +165,12 @@ async fn take(store: &Store, claim: &Key, step: &Step) -> io::Result<Key> {
             return Ok(key);
         }
     }
-    Err(io::Error::other("the claim keeps changing; try again"))
+    Err(io::Error::other(
+        "the claim keeps being changed concurrently; try again",
+    ))
 }
 
-/// Writes what is made of the newest state, if anything is.
+/// Builds a write from the latest state and proposes it, retrying on conflict. Does nothing if `make` returns `None`.
 async fn update(store: &Store, make: impl Fn(&State) -> Option<Write>) -> io::Result<()> {
     for _ in 0..ATTEMPTS {
         let Some(write) = make(&store.state()) else {
@@ -177,7 +180,9 @@ async fn update(store: &Store, make: impl Fn(&State) -> Option<Write>) -> io::Re
             return Ok(());
         }
     }
-    Err(io::Error::other("the volume keeps changing"))
+    Err(io::Error::other(
+        "the volume keeps being changed concurrently",
+    ))
 }
 
 async fn propose(store: &Store, write: Write) -> io::Result<bool> {

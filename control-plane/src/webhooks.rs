@@ -1,5 +1,5 @@
-//! Asks admission webhooks about a write: the mutating ones in turn before admission, the validating ones together
-//! after it. `engine/src/webhook.rs` decides who is asked, and what the answers mean.
+//! Calls admission webhooks for a write: the mutating ones in sequence before admission, the validating ones
+//! concurrently after it. The engine's `webhook` module decides which webhooks match and what their responses mean.
 
 mod client;
 
@@ -11,7 +11,7 @@ use skiff_engine::{Stamper, State, admit};
 
 pub(crate) use client::Webhooks;
 
-/// One write, and the webhooks whose rules cover it.
+/// A write and the webhooks whose rules match it.
 pub(crate) struct Review<'a> {
     webhooks: &'a Webhooks,
     state: &'a State,
@@ -20,7 +20,7 @@ pub(crate) struct Review<'a> {
 }
 
 impl Webhooks {
-    /// The review of a write; `None` if no webhook's rules cover it.
+    /// Starts the review of a write; `None` if no webhook's rules match it.
     pub(crate) fn review<'a>(
         &'a self,
         state: &'a State,
@@ -37,7 +37,7 @@ impl Webhooks {
 }
 
 impl Review<'_> {
-    /// Whether the selectors of any of the webhooks take an object.
+    /// Whether any webhook's selectors match the object.
     pub(crate) fn selects(&self, old: &Value, new: &Value) -> bool {
         self.matches
             .iter()
@@ -47,7 +47,7 @@ impl Review<'_> {
     /// Lets the mutating webhooks change an object. Returns their warnings.
     ///
     /// # Errors
-    /// The first denial; 500 for a call that fails and may not, and for a patch that does not apply.
+    /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`, or for a patch that does not apply.
     pub(crate) async fn mutate(&self, old: &Value, new: &mut Value) -> Result<Vec<String>, Status> {
         let mutating = self.matches.iter().filter(|one| one.is_mutating);
         let (mut warnings, mut seen) = (Vec::new(), Vec::new());
@@ -85,10 +85,10 @@ impl Review<'_> {
         }
     }
 
-    /// Asks the validating webhooks. Returns their warnings.
+    /// Calls the validating webhooks. Returns their warnings.
     ///
     /// # Errors
-    /// The first denial; 500 for a call that fails and may not.
+    /// The first denial; 500 for a failed call whose `failurePolicy` is `Fail`.
     pub(crate) async fn validate(&self, old: &Value, new: &Value) -> Result<Vec<String>, Status> {
         let validating = self.matches.iter().filter(|one| !one.is_mutating);
         let calls: Vec<_> = validating.map(|one| self.ask(one, old, new)).collect();
@@ -99,7 +99,7 @@ impl Review<'_> {
         Ok(warnings)
     }
 
-    /// Asks both kinds of webhooks, for a write that has no admission between them.
+    /// Calls the mutating and then the validating webhooks, for a write without built-in admission between them.
     ///
     /// # Errors
     /// As for [`Review::mutate`].
@@ -115,7 +115,7 @@ impl Review<'_> {
         }
         let uid = Stamper::new(Millis(0), rand::random()).uid();
         let review = self.attempt.review(one, uid.as_str(), old, new).to_string();
-        // Boxed, so that requests without webhooks carry no room for a TLS connection.
+        // Boxed, so that the futures of requests without webhooks do not reserve space for a TLS connection.
         let answer = Box::pin(self.webhooks.post(self.state, one.hook, review.into())).await;
         let verdict = answer.and_then(|body| {
             let read = Verdict::read(one, uid.as_str(), &body);

@@ -1,23 +1,23 @@
-//! File descriptors: the process's limit is raised as far as is useful, and connections get no more
-//! than what files, logs and outgoing connections leave.
+//! File descriptor budget: raises the process's limit, reserves descriptors for files, logs and outgoing connections,
+//! and divides the rest among the listeners.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// More than all ports of a process need. Some limits are in the thousand millions, and old programs
-/// that a process starts close each possible descriptor first.
+/// Upper limit for the raised limit; more than all listeners need. Some hard limits exceed a billion, and older child
+/// programs close every possible descriptor at startup.
 const USEFUL_MAX: u64 = 128 * 1024;
 
-/// Descriptors that no connection from outside gets: the log's segments, checkpoints, connections to
-/// other servers and to Docker, pipes.
+/// Descriptors reserved for internal use: log segments, checkpoints, pipes, and connections to other servers and to
+/// Docker.
 const FILES: u64 = 512;
 
-/// What the ports of this process have got.
+/// Descriptors currently allotted to this process's listeners.
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 
-/// Raises the soft limit of descriptors, which is 1,024 on most systems, as far as is allowed and
-/// useful. Returns the limit.
+/// Raises the soft file descriptor limit (1,024 on most systems) to the hard limit, capped at 128 Ki. Returns the
+/// resulting limit.
 pub fn raise_limit() -> u64 {
     let limit = getrlimit(Resource::Nofile);
     let current = limit.current.unwrap_or(u64::MAX);
@@ -32,18 +32,18 @@ pub fn raise_limit() -> u64 {
     match setrlimit(Resource::Nofile, raised) {
         Ok(()) => wanted,
         Err(error) => {
-            tracing::warn!(%error, current, "cannot raise the limit of file descriptors");
+            tracing::warn!(%error, current, "cannot raise the file descriptor limit");
             current
         }
     }
 }
 
-/// Descriptors that belong to a port until this is dropped.
+/// Descriptors allotted to one listener. Released on drop.
 #[derive(Debug)]
 pub struct Share(u64);
 
 impl Share {
-    /// Takes as many as are `wanted`, or a part of what is free: `part` percent of it.
+    /// Reserves `wanted` descriptors, but at most `part` percent of the free ones.
     #[must_use]
     pub fn take(wanted: usize, part: u64) -> Self {
         let limit = raise_limit();
@@ -58,13 +58,14 @@ impl Share {
                 wanted,
                 possible = share,
                 limit,
-                "fewer connections than wanted: raise the hard limit of file descriptors"
+                "the file descriptor limit is too low, so fewer connections are accepted; raise the hard \
+                     limit (in systemd, set LimitNOFILE=65536)"
             );
         }
         Self(share)
     }
 
-    /// How many they are.
+    /// The number of descriptors in this share.
     #[must_use]
     pub fn count(&self) -> usize {
         usize::try_from(self.0).unwrap_or(usize::MAX)
@@ -77,9 +78,9 @@ impl Drop for Share {
     }
 }
 
-/// What a port can have at most. Files come first, but a port without any would be of no use.
+/// The most descriptors that one listener can get: `part` percent of those not reserved or taken, but at least `LEAST`.
 fn possible(limit: u64, taken: u64, part: u64) -> u64 {
-    /// With very few descriptors, files get half of them.
+    /// Minimum share, so that a listener stays usable under a very low limit.
     const LEAST: u64 = 32;
     let files = FILES.min(limit / 2);
     let free = limit.saturating_sub(files).saturating_sub(taken);

@@ -1,4 +1,5 @@
-//! A port that takes connections: everybody gets in, and somebody else has to go if it is full.
+//! The connection limiter of a listener. A new connection is always accepted; at the limit, an existing one is evicted
+//! to make space.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,48 +16,48 @@ use crate::Holder;
 use crate::place::{Place, Seat};
 use crate::pool::{Id, Pool};
 
-/// Connections that the kernel holds until they are taken.
+/// Length of the kernel's accept queue.
 const BACKLOG: u32 = 4096;
 
-/// After a failure to take a connection, the next attempt waits so long.
+/// Delay before retrying after `accept` fails.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Open connections beyond the number of places: those that were told to go and have not gone yet. With
-/// more of them, newcomers wait in the kernel's queue.
+/// Evicted connections that may still be open in addition to the limits. Beyond this, new connections wait in the
+/// kernel's accept queue.
 pub(crate) const LEAVING_MAX: usize = 64;
 
-/// How many connections a port has at once.
+/// Maximum numbers of concurrent connections of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Of clients that have not shown who they are.
+    /// Limit for unauthenticated clients.
     pub strangers: usize,
-    /// Of clients that have.
+    /// Limit for authenticated clients.
     pub known: usize,
 }
 
-/// How long a client may say nothing.
+/// How long a connection may be idle before it is closed.
 #[derive(Clone, Copy, Debug)]
 pub struct Patience {
-    /// Before the first request of a connection, handshakes included.
+    /// Timeout until an unauthenticated connection's first request, including handshakes.
     pub first: Duration,
-    /// Before the next request of a client that has not shown who it is.
+    /// Timeout between requests of an unauthenticated client.
     pub stranger: Duration,
-    /// The same for one that has; it also has so long for its first one.
+    /// Timeout for an authenticated client, both before its first request and between requests.
     pub known: Duration,
 }
 
-/// Opens a port. One that was closed a moment ago can be opened again.
+/// Binds a TCP listener with `SO_REUSEADDR`, so that a recently closed port can be reused.
 ///
 /// # Errors
-/// Why the address cannot be used.
+/// The address cannot be bound.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     bind(address, false)
 }
 
-/// Listens at an address that the machine may get only later.
+/// Binds a TCP listener with `IP_FREEBIND`, for an address that the machine may not have yet.
 ///
 /// # Errors
-/// The port is taken.
+/// The port is in use.
 pub fn listen_ahead(address: SocketAddr) -> io::Result<TcpListener> {
     bind(address, true)
 }
@@ -75,9 +76,9 @@ fn bind(address: SocketAddr, is_free: bool) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Small answers go out at once, and the kernel finds out when a peer has vanished to whom nobody talks.
+/// Enables `TCP_NODELAY` for small responses, and TCP keep-alive to detect dead peers on idle connections.
 fn prepare(stream: &TcpStream) -> io::Result<()> {
-    /// Silence after which the kernel asks, and between its next attempts.
+    /// Idle time before the first keep-alive probe. The next two constants are the probe interval and count.
     const ASK_AFTER: Duration = Duration::from_secs(60);
     const ASK_AGAIN: Duration = Duration::from_secs(15);
     const ATTEMPTS: u32 = 4;
@@ -89,7 +90,7 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// The places of one port. Cheap to clone.
+/// Tracks and limits the connections of one listener. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Door(Arc<Inner>);
 
@@ -106,12 +107,12 @@ pub(crate) struct Inner {
 struct Hall {
     strangers: Pool<Arc<Seat>>,
     known: Pool<Arc<Seat>>,
-    /// Connections that were told to go and are still open.
+    /// Evicted connections that are still open.
     leaving: usize,
 }
 
 impl Door {
-    /// A door with so many places.
+    /// Creates a limiter with these limits.
     #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self(Arc::new(Inner {
@@ -123,7 +124,7 @@ impl Door {
         }))
     }
 
-    /// Takes the next connection. Safe to cancel.
+    /// Accepts the next connection and assigns it a slot. Cancel-safe.
     pub async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr, Place) {
         let mut told = false;
         loop {
@@ -131,16 +132,16 @@ impl Door {
             match listener.accept().await {
                 Ok((stream, from)) => {
                     if let Err(error) = prepare(&stream) {
-                        // It was closed already; whoever serves it will see that.
-                        tracing::debug!(%from, %error, "cannot prepare a connection");
+                        // The peer has already closed the connection; its handler will notice.
+                        tracing::debug!(%from, %error, "cannot set socket options on a connection");
                     }
                     return (stream, from, self.enter(Holder::of(from.ip())));
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut told, true) {
-                        tracing::warn!(%error, "cannot take connections; will retry");
+                        tracing::warn!(%error, "cannot accept connections; will retry");
                     }
-                    // No descriptor is free: somebody has to go, as if all places were taken.
+                    // Probably out of file descriptors: evict a connection, as when the limit is reached.
                     self.0.hall().dismiss_stranger();
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -148,7 +149,7 @@ impl Door {
         }
     }
 
-    /// Gives a place to a connection that was taken.
+    /// Assigns a slot to an accepted connection. At the limit, evicts an unauthenticated connection.
     #[must_use]
     pub fn enter(&self, holder: Holder) -> Place {
         let door = &self.0;
@@ -167,17 +168,16 @@ impl Door {
         }
     }
 
-    /// Open connections, those included that were told to go.
+    /// The number of open connections, including evicted ones that have not closed yet.
     #[must_use]
     pub fn connections(&self) -> usize {
         let hall = self.0.hall();
         hall.strangers.len() + hall.known.len() + hall.leaving
     }
 
-    /// Closes the connections of clients that have been silent for too long, for as long as it is
-    /// polled.
+    /// Evicts connections that exceed their idle timeout. Runs until the future is dropped.
     pub async fn dismiss_silent(&self, patience: Patience) {
-        /// How late a connection may be closed.
+        /// Interval between checks, and so the longest delay past a timeout.
         const PACE: Duration = Duration::from_secs(1);
         loop {
             tokio::time::sleep(PACE).await;
@@ -185,7 +185,7 @@ impl Door {
         }
     }
 
-    /// Waits until enough of those that were told to go are gone.
+    /// Waits until enough evicted connections have closed to accept a new one.
     async fn have_left(&self) {
         let Limits { strangers, known } = self.0.limits;
         loop {
@@ -203,14 +203,14 @@ impl Inner {
         u64::try_from(self.opened.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// What the lock guards is plain memory, whole at any time.
+    /// Ignores lock poisoning: the guarded data is consistent at all times.
     fn hall(&self) -> MutexGuard<'_, Hall> {
         self.hall.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn recognize(&self, id: Id) {
         let mut hall = self.hall();
-        // One that was told to go has no place to move from.
+        // An evicted or already authenticated connection is not in this pool.
         let Some(seat) = hall.strangers.remove(id) else {
             return;
         };

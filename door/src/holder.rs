@@ -1,4 +1,4 @@
-//! Who counts as one client where something is shared.
+//! Identifies clients by address, for sharing a limit fairly among them.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use std::net::IpAddr;
 pub struct Holder(IpAddr);
 
 impl Holder {
-    /// The client behind an address.
+    /// The client that an address belongs to.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         match address.to_canonical() {

@@ -1,11 +1,11 @@
-//! What all listening ports have in common: how many connections there may be, how they are shared
-//! between clients, which one is closed when there are too many, and the file descriptors for them.
+//! Connection limits for all listeners: the maximum number of connections, fair sharing among clients, eviction at the
+//! limit, and the file descriptor budget.
 //!
-//! - `holder`: who counts as one client;
-//! - `pool`: decides which connection has to go, without a clock and without a socket;
-//! - `place`: the place that a connection has for as long as it is open;
-//! - `door`: takes connections from a port;
-//! - `descriptors`: the process's limit, and what is left of it for files.
+//! - `client_key`: identifies a client by its address;
+//! - `pool`: chooses the connection to evict, without using a clock or a socket;
+//! - `slot`: the slot that a connection holds while it is open;
+//! - `limiter`: accepts connections and enforces the limits;
+//! - `descriptors`: divides the process's file descriptor limit between files and listeners.
 
 mod descriptors;
 mod door;

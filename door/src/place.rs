@@ -1,5 +1,5 @@
-//! The place of one connection: told by its task what happens on it, and telling the task when it has
-//! to go.
+//! The slot of one connection. The connection's task records activity in it, and learns from it when the connection is
+//! evicted.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use futures_util::task::AtomicWaker;
 use crate::door::Inner;
 use crate::pool::{Id, Member, Worth};
 
-/// What is known of a connection.
+/// Activity and eviction state of a connection, shared between its task and the limiter.
 #[derive(Debug, Default)]
 pub(crate) struct Seat {
-    /// Requests whose answers have not ended.
+    /// Number of requests in flight.
     under_way: AtomicU32,
-    /// It has had a request.
+    /// Whether the connection has had a request.
     served: AtomicBool,
-    /// When something last happened: it came, a request began or ended. In milliseconds of the door.
+    /// Time of the last activity (accept, or start or end of a request), in milliseconds since the limiter was created.
     since_ms: AtomicU64,
     dismissed: AtomicBool,
     waker: AtomicWaker,
@@ -45,8 +45,8 @@ impl Seat {
         }
     }
 
-    /// Whether the client has been silent for too long: before its `first` request, or before its
-    /// `next` one. What has a request under way is not silent.
+    /// Whether the idle timeout has passed: `first` before the first request, `next` afterwards. A connection with a
+    /// request in flight is never idle.
     pub(crate) fn is_overdue(&self, now_ms: u64, first: Duration, next: Duration) -> bool {
         let Worth {
             under_way,
@@ -67,7 +67,7 @@ impl Member for Arc<Seat> {
     }
 }
 
-/// The place of a connection, for as long as it is open. Dropping it lets somebody else in.
+/// The slot that a connection holds while it is open. Dropping it frees the slot.
 #[derive(Debug)]
 pub struct Place {
     pub(crate) door: Arc<Inner>,
@@ -76,19 +76,19 @@ pub struct Place {
 }
 
 impl Place {
-    /// The client has shown who it is: from now on it is one of those whom no stranger can crowd out.
+    /// Marks the client as authenticated, so that unauthenticated connections can no longer evict this one.
     pub fn recognize(&self) {
         self.touch();
         self.door.recognize(self.id);
     }
 
-    /// Something happened on the connection.
+    /// Records activity, which restarts the idle timeout.
     pub fn touch(&self) {
         let now_ms = self.door.now_ms();
         self.seat.since_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// A request begins; it ends when the result is dropped.
+    /// Records the start of a request. The request ends when the returned guard is dropped.
     #[must_use]
     pub fn begin(&self) -> UnderWay {
         self.seat.under_way.fetch_add(1, Ordering::Relaxed);
@@ -101,15 +101,15 @@ impl Place {
         }
     }
 
-    /// Waits until the connection has to be closed, because others need its place or because its
-    /// client says nothing. For one task at a time.
+    /// Waits until the connection is evicted, because its slot is needed or it was idle for too long. Only one task may
+    /// wait at a time.
     pub async fn dismissed(&self) {
         poll_fn(|context| {
             if self.seat.dismissed.load(Ordering::Acquire) {
                 return Poll::Ready(());
             }
             self.seat.waker.register(context.waker());
-            // It may have been dismissed in between.
+            // Check again: the eviction may have happened before the waker was registered.
             if self.seat.dismissed.load(Ordering::Acquire) {
                 Poll::Ready(())
             } else {
@@ -119,7 +119,7 @@ impl Place {
         .await;
     }
 
-    /// Whether the connection has to be closed.
+    /// Whether the connection was evicted and must be closed.
     #[must_use]
     pub fn is_dismissed(&self) -> bool {
         self.seat.dismissed.load(Ordering::Acquire)
@@ -132,7 +132,7 @@ impl Drop for Place {
     }
 }
 
-/// A request that is under way.
+/// A guard for a request in flight.
 #[derive(Debug)]
 pub struct UnderWay {
     door: Arc<Inner>,
@@ -141,7 +141,7 @@ pub struct UnderWay {
 }
 
 impl UnderWay {
-    /// The request has shown who the client is; see [`Place::recognize`].
+    /// Marks the client as authenticated by this request; see [`Place::recognize`].
     pub fn recognize(&self) {
         self.door.recognize(self.id);
     }

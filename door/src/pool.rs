@@ -1,39 +1,38 @@
-//! Decides which connection has to go when there are too many: the longest silent one of the client
-//! that has most. So a newcomer always gets in, and a client that takes everything takes it from
-//! itself. Knows no clock and no socket.
+//! Chooses the connection to evict: the longest idle one of the client with the most connections. A client that floods
+//! the listener therefore evicts only its own connections. Uses no clock and no socket.
 
 use std::collections::BTreeMap;
 
 use crate::Holder;
 
-/// As many connections to close are found with one look at all of them, so that a flood of newcomers
-/// does not cost such a look each.
+/// Eviction candidates cached per scan, so that a flood of new connections does not cause one full scan each.
 const FOUND_AT_ONCE: usize = 64;
 
-/// Which connection: its client, and a number that no other has.
+/// Identifies a connection: its client and a unique serial number.
 pub(crate) type Id = (Holder, u64);
 
-/// How little a connection would be missed; the least goes first.
+/// Sort key for eviction. The lowest is evicted first: idle before busy, then least recently active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Worth {
-    /// Requests are under way on it.
+    /// Whether a request is in flight.
     pub(crate) under_way: bool,
-    /// When something last happened on it, in milliseconds.
+    /// Time of the last activity, in milliseconds.
     pub(crate) since_ms: u64,
 }
 
-/// A connection as the pool sees it.
+/// A connection that the pool can rank for eviction.
 pub(crate) trait Member {
     fn worth(&self) -> Worth;
 }
 
-/// The connections that share a number of places.
+/// Connections that share one limit.
 #[derive(Debug)]
 pub(crate) struct Pool<M> {
     members: BTreeMap<Id, M>,
     /// How many connections each client has.
     counts: BTreeMap<Holder, usize>,
-    /// Those that go next, the first one last. They were found when the largest client had `largest`.
+    /// Cached eviction candidates, the next one last. `largest` is the highest per-client count at the time of the
+    /// scan.
     next: Vec<(Id, Worth)>,
     largest: usize,
 }
@@ -75,7 +74,7 @@ impl<M: Member> Pool<M> {
         Some(member)
     }
 
-    /// Removes the connection that has to go for another one.
+    /// Removes and returns the connection to evict.
     pub(crate) fn remove_least(&mut self) -> Option<M> {
         while let Some((id, worth)) = self.next.pop() {
             if self.is_least_still(id, worth) {
@@ -87,8 +86,8 @@ impl<M: Member> Pool<M> {
         self.remove(id)
     }
 
-    /// Whether nothing has happened on a connection since it was found, and its client still has
-    /// about as many as the largest one had then.
+    /// Whether a cached candidate is still valid: it has had no activity since the scan, and its client still has at
+    /// least 7/8 of `largest` connections.
     fn is_least_still(&self, id: Id, worth: Worth) -> bool {
         let count = self.counts.get(&id.0).copied().unwrap_or(0);
         let unchanged = |member: &M| member.worth() == worth;

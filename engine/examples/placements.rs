@@ -1,15 +1,14 @@
-//! How many pods a second the scheduler places, with no server around it: it decides, its writes
-//! are applied, and its view of the cluster takes the changes in.
+//! Benchmarks the scheduler without a server, in pods per second. Measures scheduling, applying the writes, and
+//! updating the scheduler's view of the cluster.
 //!
-//! Rates are per second of CPU of the one thread, as the kernel counts it: a busy machine does not
-//! change them. Linux only.
+//! Rates are per second of this thread's CPU time, so other load on the machine does not affect them. Linux only.
 //!
-//! `cargo run --release -p skiff-engine --example placements [NODES] [PODS] [SETS] [spread]`
-//! prints JSON, which `cargo xtask bench schedule` reads.
+//! `cargo run --release -p skiff-engine --example placements [NODES] [PODS] [SETS] [spread]` prints JSON, which `cargo
+//! xtask bench schedule` reads.
 
 #![expect(
     clippy::print_stdout,
-    reason = "a measurement for people, outside of the engine"
+    reason = "a benchmark that prints its results, not part of the library"
 )]
 
 use std::time::Duration;
@@ -19,10 +18,10 @@ use skiff_api::{Malformed, Millis, Object, Revision};
 use skiff_engine::schedule::Cluster;
 use skiff_engine::{Command, Stamper, State};
 
-/// As many as the leader's loop places by one command.
+/// Pods scheduled per command, as in the leader's scheduling loop.
 const BATCH: usize = 1024;
 
-/// The allocator of `skiff`.
+/// The same allocator as the `skiff` binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -93,7 +92,7 @@ fn resident_kb() -> f64 {
         * 1.024
 }
 
-/// Evenly over the zones, and at most one pod of the set on a node.
+/// Constraints that spread a set's pods evenly across zones, with at most one per node.
 fn spread(set: &str) -> (Value, Value) {
     let selector = json!({"matchLabels": {"app": set}});
     (
@@ -103,9 +102,9 @@ fn spread(set: &str) -> (Value, Value) {
     )
 }
 
-/// How long this thread has run.
+/// CPU time used by this thread.
 fn cpu() -> Duration {
-    // The kernel brings the number up to date when the thread yields.
+    // The kernel updates the counter when the thread yields.
     std::thread::yield_now();
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanoseconds = text

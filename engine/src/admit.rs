@@ -1,10 +1,9 @@
-//! Admission (step 4 of the walk): default → validate → stamp. Functions from what a request
-//! brings and what is stored to what shall be stored, or to the `Status` that says why not: every
-//! wrong field at once, in Kubernetes' words.
+//! Admission: applies defaults, validates and stamps objects. Each function takes the request body and the stored
+//! state, and returns the object to store or a `Status` that lists all invalid fields in Kubernetes' wording.
 //!
-//! Nothing here writes, reads a clock or draws a name: time, uid and suffix come as a [`Stamp`].
-//! Values have the form of their type by now (`skiff_api::schema`); a part of a wrong type that gets
-//! here all the same is treated as missing.
+//! This module never writes, reads a clock or generates random names: time, UID and name suffix come from a [`Stamp`].
+//! Field types were already checked by `skiff_api::schema`; a value that still has the wrong type is treated as
+//! missing.
 
 mod bind;
 mod delete;
@@ -35,28 +34,29 @@ pub use security::{Remarks, remarks};
 use field::{At, Errors};
 use identity::{check_identity, check_namespace, check_same};
 
-/// What a request may make of an object, in bytes. What the cluster adds later has room beside it: an
-/// object that nobody can write any more would hold up whoever has to.
+/// Size limit of an object written by a request, in bytes. Leaves space for what the cluster adds later, because an
+/// object that is too large to update would block its controllers.
 const OBJECT_MAX: usize = 4 << 20;
-/// The same for a request that brings a status: the largest pod can still say how it is.
+/// Size limit for status updates. Higher, so that even the largest pod can report its status.
 const WITH_STATUS_MAX: usize = OBJECT_MAX + (512 << 10);
 
-/// Levels of a stored object. The parser reads 127, and lists, watches and reviews add some around the object.
+/// Maximum nesting depth of a stored object. The JSON parser allows 127 levels, and lists, watch events and admission
+/// reviews wrap the object in a few more.
 const DEPTH_MAX: usize = 120;
 
-/// Time and chance for one new object.
+/// The timestamp and random values for one new object.
 #[derive(Clone, Debug)]
 pub struct Stamp {
     /// The proposer's clock.
     pub at: Millis,
-    /// The uid that a new object gets.
+    /// The UID for a new object.
     pub uid: Uid,
-    /// The letters that follow `generateName`.
+    /// The random suffix appended to `generateName`.
     pub suffix: String,
 }
 
 impl Stamp {
-    /// Draws a stamp.
+    /// Takes the next timestamp, UID and suffix from a stamper.
     pub fn draw(stamper: &mut Stamper) -> Self {
         Self {
             at: stamper.at(),
@@ -66,28 +66,28 @@ impl Stamp {
     }
 }
 
-/// What a decision may depend on besides the object.
+/// The inputs of admission other than the object itself.
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
-    /// The state that the request was read against.
+    /// The state that the request is checked against.
     pub state: &'a State,
-    /// Time and chance.
+    /// The timestamp and random values.
     pub stamp: Stamp,
-    /// Who asks, as authenticated.
+    /// The authenticated user name.
     pub user: &'a str,
-    /// Who owns what is written.
+    /// The field manager that will own the written fields.
     pub writer: Writer<'a>,
-    /// The version of a custom kind in which the request writes; `None` for the kinds of the table.
+    /// The custom resource version that the request uses; `None` for built-in kinds.
     pub custom: Option<&'a Resource>,
 }
 
 impl Request<'_> {
-    /// The version of a kind in which the request writes.
+    /// The API version of `kind` that the request uses.
     fn version_of(&self, kind: Kind) -> Resource {
         self.custom.cloned().unwrap_or_else(|| kind.into())
     }
 
-    /// Takes `managedFields` out of a value, and says what they have to be, as JSON.
+    /// Removes `managedFields` from `new` and returns their updated value as JSON.
     fn record(
         &self,
         of: &Resource,
@@ -100,12 +100,11 @@ impl Request<'_> {
     }
 }
 
-/// Admits a new object of a kind into a namespace (empty for cluster-scoped kinds).
+/// Admits a new object into a namespace (empty for cluster-scoped kinds).
 ///
 /// # Errors
-/// 400 if the value is of another kind or namespace, 404 or 403 if the namespace does not exist
-/// or is being deleted or does not take such pods, 403 for a pod whose ServiceAccount does not exist,
-/// 422 with every wrong field.
+/// 400 if the body has a different kind or namespace. 404 if the namespace does not exist. 403 if the namespace is
+/// terminating or does not allow the pod, or if the pod's ServiceAccount does not exist. 422 with all invalid fields.
 pub fn create(
     kind: Kind,
     namespace: &str,
@@ -164,13 +163,12 @@ pub fn create(
     Ok(object)
 }
 
-/// Admits a changed object on its main path: `status` and what only the server writes stay as
-/// they are. A value that changes nothing gives an object of the same content.
+/// Admits an update of the main resource. `status` and server-owned fields are preserved. A no-op update returns an
+/// object with the same content.
 ///
 /// # Errors
-/// 400 if the value is another object's, 409 if it names another uid or an older
-/// resourceVersion, 422 with every wrong field and every field that may not change, 403 for images of
-/// a pod that its namespace does not take.
+/// 400 if the body is for a different object. 409 if its UID or resourceVersion does not match. 422 with all invalid
+/// fields and changed immutable fields. 403 if the namespace's Pod Security level does not allow the pod's new images.
 pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let kind = old.kind();
     let of = request.version_of(kind);
@@ -207,12 +205,12 @@ pub fn update(old: &Object, mut value: Value, request: &Request<'_>) -> Result<O
     Ok(object)
 }
 
-/// Admits a new status. With it come labels, annotations and finalizers, as in Kubernetes; everything
-/// else stays as it is.
+/// Admits a status update. As in Kubernetes, it may also change labels, annotations and finalizers; all other fields
+/// are preserved.
 ///
 /// # Errors
-/// 400 if the value is another object's, 409 if it names another uid or an older
-/// resourceVersion, 422 for a wrong status.
+/// 400 if the body is for a different object, 409 if its UID or resourceVersion does not match, 422 if the status is
+/// invalid.
 pub fn update_status(
     old: &Object,
     mut value: Value,
@@ -229,7 +227,7 @@ pub fn update_status(
     let brought = value.get_mut("metadata").and_then(Value::as_object_mut);
     let meta = entry(&mut new, "metadata");
     match brought {
-        // The status of a custom resource brings no metadata but its owners.
+        // A custom resource's status update changes no metadata except `managedFields`.
         Some(brought) if kind.is_custom() => meta.extend(brought.remove_entry("managedFields")),
         Some(brought) => {
             metadata::restore_beside_status(kind, meta, brought);
@@ -257,8 +255,8 @@ pub fn update_status(
     finish_within(WITH_STATUS_MAX, kind, Some(old), new, owners)
 }
 
-/// An object in the form in which objects are kept since they are kept as Go prints them: what differs from that
-/// is nobody's change.
+/// The stored object normalized to the current storage form (as Go would serialize it), so that normalization does not
+/// count as a change by the request.
 fn as_kept(of: &Resource, old: &Object) -> Value {
     if old.kind().is_custom() {
         let mut value = of.read(old);
@@ -266,12 +264,12 @@ fn as_kept(of: &Resource, old: &Object) -> Value {
         return value;
     }
     let mut value = old.to_value();
-    // Its types were checked when it was written.
+    // Ignore errors: the types were checked when the object was written.
     drop(old.kind().schema().conform(&mut value));
     value
 }
 
-/// Gives a changed object back what a field held before.
+/// Restores a top-level field of `value` to its state in `before`.
 fn keep(before: &Value, value: &mut Value, name: &str) {
     match before.get(name) {
         Some(kept) => drop(map(value).insert(name.into(), kept.clone())),
@@ -279,7 +277,7 @@ fn keep(before: &Value, value: &mut Value, name: &str) {
     }
 }
 
-/// Puts a new status in, or takes the old one away. Some fields last for the object's life.
+/// Replaces or removes the status. When replacing, the fields in `lasting` keep their old values.
 fn replace_status(lasting: &[&str], object: &mut Value, status: Option<Value>) {
     let old = map(object).remove("status");
     let Some(status) = status else { return };
@@ -295,7 +293,7 @@ fn finish(kind: Kind, value: Value) -> Result<Object, Status> {
     finish_with(kind, value, None)
 }
 
-/// Makes the object of a value and its `managedFields`.
+/// Builds the object from a value and its `managedFields`.
 fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Object, Status> {
     let made = Object::new(kind, value, owners.as_deref());
     let object = made.map_err(|err| Status::failure(Reason::BadRequest, err.to_string()))?;
@@ -305,13 +303,13 @@ fn finish_with(kind: Kind, value: Value, owners: Option<String>) -> Result<Objec
         return Err(Status::failure(Reason::RequestEntityTooLarge, why));
     }
     if let Some(key) = skiff_api::json::reserved_key(object.body()) {
-        let why = format!("no map may have the key {key}");
+        let why = format!("the key {key} is reserved and may not be used in any map");
         return Err(Status::failure(Reason::BadRequest, why));
     }
     Ok(object)
 }
 
-/// Makes the object, and refuses one that has grown beyond so many bytes.
+/// Builds the object and rejects it if it exceeds `most` bytes, unless it is no larger than `old`.
 fn finish_within(
     most: usize,
     kind: Kind,
@@ -324,12 +322,12 @@ fn finish_within(
     if bytes <= most || old.is_some_and(|old| bytes <= old.body().len()) {
         return Ok(object);
     }
-    let message = format!("the object would take {bytes} bytes, and {most} is the limit");
+    let message = format!("the object would be {bytes} bytes, more than the limit of {most}");
     Err(Status::failure(Reason::RequestEntityTooLarge, message))
 }
 
-/// Makes of what a request brings the object that mutating webhooks see: with its type, namespace and defaults, and
-/// with the metadata that only the server writes. `old` is null for a new object.
+/// Prepares a request body for mutating webhooks: adds its type, namespace, defaults and server-owned metadata. `old`
+/// is null for a new object.
 pub fn prepare(of: &Resource, namespace: &str, old: &Value, value: &mut Value) {
     complete(of, value);
     map(value).insert("apiVersion".into(), of.api_version().into());
@@ -344,7 +342,7 @@ pub fn prepare(of: &Resource, namespace: &str, old: &Value, value: &mut Value) {
     }
 }
 
-/// Sets the type in which an object is stored, and fills in what the user left out.
+/// Sets the storage `apiVersion` and the `kind`, and applies defaults.
 fn complete(of: &Resource, value: &mut Value) {
     let fields = map(value);
     fields.insert("apiVersion".into(), of.stored_api_version().into());
@@ -355,31 +353,31 @@ fn complete(of: &Resource, value: &mut Value) {
     }
 }
 
-/// The map in a value, which becomes one if it is none.
+/// Returns the value as a map, first replacing it with an empty map if it is not one.
 pub(crate) fn map(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
     }
-    #[expect(clippy::expect_used, reason = "made a map one line above")]
+    #[expect(clippy::expect_used, reason = "the value was just turned into a map")]
     value.as_object_mut().expect("a map")
 }
 
-/// The map under a field, made if it is missing.
+/// Returns the map under a field, creating it if it is missing.
 pub(crate) fn entry<'a>(value: &'a mut Value, name: &str) -> &'a mut Map<String, Value> {
     map(map(value).entry(name).or_insert(Value::Null))
 }
 
-/// The text of a field; empty if there is none.
+/// The string value of a field; empty if it is missing.
 fn field<'a>(value: &'a Value, name: &str) -> &'a str {
     value.get(name).and_then(Value::as_str).unwrap_or("")
 }
 
-/// The text of a field of a field; empty if there is none.
+/// The string value of `outer.name`; empty if it is missing.
 fn text<'a>(value: &'a Value, outer: &str, name: &str) -> &'a str {
     value.get(outer).map_or("", |inner| field(inner, name))
 }
 
-/// Sets a field that is not given.
+/// Sets a field unless it is already present.
 pub(crate) fn fill(fields: &mut Map<String, Value>, name: &str, value: impl Into<Value>) {
     if !fields.contains_key(name) {
         fields.insert(name.into(), value.into());

@@ -1,5 +1,5 @@
-//! State × Command → outcomes and changes: the only mutation there is (step 7 of the walk).
-//! The same on every server: no clock, no chance, no failure but a refused write.
+//! Applies a [`Command`] to the [`State`]; nothing else mutates the state. The result must be identical on every
+//! server, so this uses no clock and no randomness, and the only failure is a write conflict.
 
 use skiff_api::{Key, Kind, Object, Revision};
 
@@ -7,22 +7,22 @@ use crate::command::{Command, Expect, Group, Write};
 use crate::defined::definition_key;
 use crate::state::State;
 
-/// What became of one write.
+/// The result of one write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was applied and made this revision; the object as it now is, or as it last was.
+    /// The write was applied. Holds the object at its new revision; for a delete, its last state.
     Done(Object),
-    /// The guard failed: nothing was written. What is there instead.
+    /// The write's precondition failed, and nothing was written.
     Conflict {
-        /// The object's revision, `None` if there is no such object.
+        /// The object's current revision, or `None` if it does not exist.
         found: Option<Revision>,
     },
 }
 
-/// What happened to one object: the unit of the watch.
+/// A change to one object, delivered to watchers as one event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The revision that the write made.
+    /// The revision of this change.
     pub revision: Revision,
     /// The object before, `None` if it was created.
     pub was: Option<Object>,
@@ -34,26 +34,26 @@ impl Change {
     /// The object after the change, or before it if it was removed.
     ///
     /// # Panics
-    /// Never: `apply` makes no change that has neither.
+    /// Never: `apply` always sets at least one of `was` and `now`.
     #[must_use]
     #[expect(
         clippy::expect_used,
-        reason = "apply makes no change without either side"
+        reason = "apply always sets at least one of `was` and `now`"
     )]
     pub fn object(&self) -> &Object {
         self.now
             .as_ref()
             .or(self.was.as_ref())
-            .expect("a change has a side")
+            .expect("a change has an old or a new object")
     }
 
-    /// The key of the object changed.
+    /// The key of the changed object.
     #[must_use]
     pub fn key(&self) -> &Key {
         self.object().key()
     }
 
-    /// The removed object as of the revision of its removal: what a watcher is shown.
+    /// For a removal, the object's last state with the revision of the removal, as watchers receive it.
     #[must_use]
     pub fn removed(&self) -> Option<Object> {
         match (&self.now, &self.was) {
@@ -66,17 +66,16 @@ impl Change {
 /// The result of one command.
 #[derive(Debug, Default)]
 pub struct Applied {
-    /// One for each write, in order.
+    /// One outcome per write, in order.
     pub outcomes: Vec<Outcome>,
-    /// One for each write that succeeded and changed something, in order of revision.
+    /// The changes made by successful writes, in revision order.
     pub changes: Vec<Change>,
 }
 
 impl State {
     /// Applies a command.
     ///
-    /// A put of exactly the content that is there succeeds without a new revision, as in
-    /// Kubernetes: nothing happened, so nobody is told.
+    /// As in Kubernetes, a put with unchanged content succeeds without a new revision or a watch event.
     pub fn apply(&mut self, command: &Command) -> Applied {
         let mut applied = Applied::default();
         for write in &command.writes {
@@ -121,7 +120,7 @@ impl State {
         object.with_revision(revision)
     }
 
-    /// Applies a group to a snapshot, which becomes the state if no write conflicts.
+    /// Applies a group atomically: writes go to a copy, which replaces the state only if none of them conflicts.
     fn apply_group(&mut self, group: &Group, changes: &mut Vec<Change>) -> Option<Object> {
         let (mut trial, mut made) = (self.clone(), Vec::new());
         let mut apply = |write| match trial.apply_write(write, &mut made) {
@@ -137,13 +136,13 @@ impl State {
         Some(first)
     }
 
-    /// A custom resource exists only as long as its definition does.
+    /// Whether objects of this kind may be stored: it is built in, or its CustomResourceDefinition exists.
     fn is_defined(&self, kind: Kind) -> bool {
         let defined = || self.get(&definition_key(kind))?.definition();
         !kind.is_custom() || defined().is_some_and(|defined| defined.kind == kind)
     }
 
-    /// Whether an object defines others that are still there.
+    /// Whether the object is a CustomResourceDefinition that still has custom resources.
     fn is_needed(&self, object: &Object) -> bool {
         let defined = object.definition();
         defined.is_some_and(|defined| self.list(defined.kind, None).next().is_some())

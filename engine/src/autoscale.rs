@@ -1,10 +1,10 @@
-//! Decides how many replicas the targets of HorizontalPodAutoscalers get. Figures, memory and time are arguments.
+//! Computes replica counts for HorizontalPodAutoscalers. Metrics, history and time are passed in as arguments.
 //!
-//! `target` finds the workload, `metric` reads the figures, `ratio` makes a recommendation of each metric,
-//! `behavior` damps it, and `decision` puts these steps together.
+//! `target` finds the workload, `metric` reads the metrics, `ratio` turns each metric into a recommendation, `behavior`
+//! stabilizes and rate-limits it, and `decision` combines these steps.
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 mod behavior;
@@ -33,25 +33,26 @@ use crate::{Stamper, State, Write};
 pub(crate) use behavior::complete as complete_behavior;
 pub(crate) use metric::{SOURCES, source_field};
 
-/// What was measured for a pass.
+/// The metrics for one autoscaling pass.
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
-    /// From agents.
+    /// Resource usage reported by agents.
     pub usage: Measured,
-    /// From all gateways together.
+    /// Request metrics, summed over all gateways.
     pub traffic: Traffics,
     /// The leader's monotonic clock.
     pub clock: Duration,
 }
 
-/// What a leader remembers of each autoscaler. A new leader begins with an empty memory.
+/// The history of each autoscaler, kept in the leader's memory. A new leader starts without any.
 #[derive(Debug, Default)]
 pub struct Memory(BTreeMap<Uid, History>);
 
 /// The reason and the message of a condition.
 type Why = (&'static str, String);
 
-/// The nodes that have to measure, and what gateways have to do.
+/// What the autoscalers need: the nodes that must report usage, and the Services for which gateways must count or hold
+/// requests.
 #[must_use]
 pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
     let (mut nodes, mut duties) = (BTreeSet::new(), Duties::new());
@@ -77,7 +78,7 @@ pub fn needs(state: &State) -> (BTreeSet<Arc<str>>, Duties) {
     (nodes, duties)
 }
 
-/// Decides once for every autoscaler. Of several with the same target, the oldest one scales.
+/// Evaluates every autoscaler once. If several have the same target, only the oldest scales it.
 pub fn pass(
     state: &State,
     figures: &Figures,
@@ -112,7 +113,8 @@ pub fn pass(
     writes
 }
 
-/// Starts the targets at zero for which gateways hold requests. This needs no measurement, so it need not wait.
+/// Scales up targets at zero replicas for which a gateway is holding requests. Needs no usage metrics, so it can run
+/// between passes.
 pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Write> {
     let held = traffic.0.iter().filter(|(_, traffic)| traffic.is_held);
     let namespaces: BTreeSet<_> = held
@@ -133,7 +135,7 @@ pub fn wake(state: &State, traffic: &Traffics, stamper: &mut Stamper) -> Vec<Wri
     writes
 }
 
-/// The Services that the metrics of an autoscaler name.
+/// The Services referenced by an autoscaler's `Object` metrics.
 fn services(autoscaler: &Value) -> impl Iterator<Item = String> {
     let metrics = items(autoscaler, "/spec/metrics").iter();
     metrics.filter_map(|metric| Some(metric::service(autoscaler, metric.get("object")?)))

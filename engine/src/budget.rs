@@ -1,10 +1,10 @@
-//! PodDisruptionBudgets: whether a pod may be evicted.
+//! PodDisruptionBudgets: decides whether a pod may be evicted.
 //!
-//! Pods are counted in the state; a budget's status is only a report. An eviction and a write to its
-//! budget are one group, so of two evictions that were decided on one state, one conflicts.
+//! Pods are counted from the state; a budget's status is informational only. Each eviction is grouped atomically with a
+//! write to its budgets, so two evictions decided on the same state conflict instead of both succeeding.
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 use std::collections::BTreeMap;
@@ -17,18 +17,18 @@ use crate::plan::deletion::disrupted;
 use crate::share::{Round, scaled};
 use crate::{Draft, State, Write};
 
-/// One budget with the counts of its pods.
+/// A PodDisruptionBudget with its pod counts.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     object: Object,
     selector: Option<LabelSelector>,
     /// `unhealthyPodEvictionPolicy` is `AlwaysAllow`.
     frees_unhealthy: bool,
-    /// Pods that there should be.
+    /// Number of pods that should exist.
     pub(crate) expected: i64,
-    /// Pods that are ready and not deleted.
+    /// Number of pods that are ready and not being deleted.
     pub(crate) healthy: i64,
-    /// Pods that must stay healthy.
+    /// Minimum number of healthy pods.
     pub(crate) needed: i64,
     evicted: Vec<Arc<str>>,
 }
@@ -69,7 +69,7 @@ impl Budget {
     }
 }
 
-/// The selector in a budget's `spec`. A missing one selects no pod, an empty one all.
+/// The selector in a budget's `spec`. A missing selector matches no pods; an empty one matches all.
 pub(crate) fn selector(spec: &Value) -> Option<LabelSelector> {
     let selector = spec
         .get("selector")
@@ -85,7 +85,7 @@ fn is_healthy(pod: &Object) -> bool {
     pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| view.ready)
 }
 
-/// The replicas that the workloads of these pods want. A pod without such a workload counts as one.
+/// The total desired replicas of the workloads that own these pods. A pod without such a workload counts as one.
 fn expected(state: &State, pods: &[&Object]) -> i64 {
     let controller = |object: &Object| {
         let owner = object.meta().controller()?;
@@ -111,7 +111,7 @@ fn expected(state: &State, pods: &[&Object]) -> i64 {
     workloads.into_values().map(wanted).sum()
 }
 
-/// A budget that an eviction would break.
+/// The eviction would violate this budget.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("The disruption budget {name} needs {needed} healthy pods and has {healthy} currently")]
 pub struct Exhausted {
@@ -120,10 +120,10 @@ pub struct Exhausted {
     healthy: i64,
 }
 
-/// Makes an eviction of a pod's deletion.
+/// Turns a pod's deletion into an eviction that is charged to its budgets.
 ///
 /// # Errors
-/// [`Exhausted`] if a budget does not allow it.
+/// [`Exhausted`] if a budget does not allow the eviction.
 pub fn evict(
     state: &State,
     pod: &Object,
@@ -141,16 +141,16 @@ pub fn evict(
     Ok(budgets.charge(marked, now))
 }
 
-/// The budgets of a state, less the evictions taken so far. A clone can try further ones.
+/// The budgets in a state, minus the evictions reserved so far. Clone it to try further evictions.
 #[derive(Clone, Debug)]
 pub(crate) struct Budgets<'a> {
     state: &'a State,
-    /// By namespace, read at the first use.
+    /// Budgets by namespace, loaded on first use.
     read: BTreeMap<Arc<str>, Vec<Budget>>,
 }
 
 impl<'a> Budgets<'a> {
-    /// The budgets of a state, with no eviction taken.
+    /// Starts with no evictions reserved.
     pub(crate) const fn new(state: &'a State) -> Self {
         Self {
             state,
@@ -158,7 +158,7 @@ impl<'a> Budgets<'a> {
         }
     }
 
-    /// Reads the budgets of a namespace, once. Later clones need not read them again.
+    /// Loads and caches a namespace's budgets. Later clones inherit the cache.
     pub(crate) fn load(&mut self, namespace: &Arc<str>) -> &mut [Budget] {
         self.read.entry(namespace.clone()).or_insert_with(|| {
             let all = self.state.list(Kind::PodDisruptionBudget, Some(namespace));
@@ -166,10 +166,10 @@ impl<'a> Budgets<'a> {
         })
     }
 
-    /// Takes the eviction of a pod from every budget that selects it. Only running pods cost something.
+    /// Reserves a pod's eviction in every budget that selects it. Only running pods count against a budget.
     ///
     /// # Errors
-    /// [`Exhausted`] if one of them does not allow it; nothing is taken then.
+    /// [`Exhausted`] if any budget does not allow it; nothing is reserved in that case.
     pub(crate) fn take(&mut self, pod: &Object) -> Result<(), Exhausted> {
         let phase = pod.pod().map(|view| view.phase).unwrap_or_default();
         if phase == Phase::Pending || phase.is_terminal() || pod.meta().deletion.is_some() {
@@ -194,14 +194,14 @@ impl<'a> Budgets<'a> {
         Ok(())
     }
 
-    /// The budgets that evictions were taken from.
+    /// The keys of the budgets that have reserved evictions.
     pub(crate) fn taken(&self) -> impl Iterator<Item = &skiff_api::Key> {
         let budgets = self.read.values().flatten();
         let taken = budgets.filter(|budget| !budget.evicted.is_empty());
         taken.map(|budget| budget.object.key())
     }
 
-    /// Groups the write that deletes all pods taken with a write to each of their budgets.
+    /// Groups the deletion of the evicted pods with a `disruptedPods` update to each affected budget.
     pub(crate) fn charge(self, deletion: Write, now: Millis) -> Write {
         let budgets = self.read.into_values().flatten();
         let entries = budgets

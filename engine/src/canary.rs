@@ -1,10 +1,9 @@
-//! Judges one step of a canary: whether it goes on, gets more, gets everything or nothing.
+//! Evaluates one step of a canary: wait, advance, promote or roll back.
 //!
-//! Both faults are shares of requests: those that failed, and those that were slow, which means
-//! slower than the stable version's p99 and what is allowed on top of it. So one test decides both
-//! (`evidence`), and there are three answers to it. What is surely worse than allowed is rolled back
-//! at once; what does not look worse goes on when its time is over; and what looks worse, but may be
-//! chance, gets more time and no more requests until it is clear.
+//! The canary is compared with the stable version on two rates: failed requests, and slow requests (slower than the
+//! stable p99 plus the allowed margin). One statistical test (`evidence`) decides both. A canary that is significantly
+//! worse than allowed is rolled back at once. One that is not worse advances when the step's interval ends. If the
+//! result is inconclusive, the canary keeps its weight until the result is clear.
 
 mod evidence;
 #[cfg(test)]
@@ -18,75 +17,74 @@ use skiff_api::canary::{Counts, Settings, bounds_micros};
 pub use self::evidence::Share;
 use self::evidence::{Evidence, weigh};
 
-/// Which part of the requests is slower than the quantile that is compared: p99.
+/// Allowed excess share of slow requests: 1%, because p99 is compared.
 const SLOW: f64 = 0.01;
 
-/// A canary is never slow by less than this, in microseconds: where answers take a millisecond, the
-/// network alone may double that.
+/// Minimum latency margin, in microseconds. If responses take only a millisecond, network jitter alone can double that.
 const SLOWER_MIN_MICROS: u64 = 10_000;
 
-/// The other one of two, in words.
+/// How messages refer to the stable version's requests.
 const STABLE: &str = "the stable version's";
 
-/// What is known of a step.
+/// The observations for the current step.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen<'a> {
-    /// The canary's share of a hundred requests.
+    /// The percentage of requests routed to the canary.
     pub weight_percent: u8,
-    /// How long it has had it.
+    /// How long the canary has had this weight.
     pub age: Duration,
-    /// What was counted of the stable version meanwhile.
+    /// The stable version's request counts during this step.
     pub stable: &'a Counts,
-    /// What was counted of the canary.
+    /// The canary's request counts during this step.
     pub canary: &'a Counts,
 }
 
-/// What becomes of a step.
+/// The decision for a step.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Verdict {
-    /// It goes on.
+    /// Keep the current weight.
     Wait(Pending),
-    /// The canary gets so many of a hundred requests from now on.
+    /// Raise the canary's weight to this percentage.
     Advance(u8),
-    /// The canary is good: it gets everything, and is judged no more.
+    /// The canary passed: it gets all traffic, and the analysis ends.
     Promote,
-    /// The canary is bad: it gets nothing, and is judged no more.
+    /// The canary failed: it gets no traffic, and the analysis ends.
     RollBack(Fault),
 }
 
-/// Why a step goes on.
+/// Why a step is not finished yet.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Pending {
-    /// Somebody has set its weight to zero.
+    /// The canary's weight was set to zero.
     Paused,
-    /// Its time is not over.
+    /// The step's interval has not elapsed.
     Young,
-    /// The canary got too few requests to be judged.
+    /// The canary has received too few requests to be evaluated.
     FewRequests,
-    /// This may be a fault, or chance.
+    /// The canary looks worse, but the difference is not statistically significant.
     Unclear(Fault),
 }
 
-/// What is wrong with a canary.
+/// How a canary is worse than the stable version.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// More of its requests fail.
+    /// The canary's error rate is higher.
     Errors {
-        /// Of its requests.
+        /// The canary's error rate.
         canary: Share,
-        /// Of the stable version's.
+        /// The stable version's error rate.
         stable: Share,
     },
-    /// More of its requests are slow.
+    /// The canary has a larger share of slow requests.
     Latency {
-        /// Its p99.
+        /// The canary's p99 latency.
         canary_micros: u64,
-        /// The stable version's p99.
+        /// The stable version's p99 latency.
         stable_micros: u64,
     },
 }
 
-/// Judges a step.
+/// Evaluates the current step.
 #[must_use]
 pub fn judge(settings: &Settings, seen: &Seen<'_>) -> Verdict {
     if seen.weight_percent == 0 {
@@ -118,7 +116,7 @@ pub fn judge(settings: &Settings, seen: &Seen<'_>) -> Verdict {
     Verdict::Advance(next.min(100))
 }
 
-/// Where nothing went to the stable version, the canary's own share of errors is what counts.
+/// Compares error rates. If the stable version had no requests, its rate counts as zero.
 fn errors(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
     let (canary, stable) = (failed(seen.canary), failed(seen.stable));
     let margin = f64::from(settings.errors_basis_points) / 10_000.0;
@@ -126,7 +124,7 @@ fn errors(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
     (weigh(canary, stable, margin), fault)
 }
 
-/// Without a stable version beside it, nothing says what is slow.
+/// Compares latencies. If the stable version had no requests, there is no baseline and no fault.
 fn latency(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
     let (canary_micros, stable_micros) = (p99_micros(seen.canary), p99_micros(seen.stable));
     let fault = Fault::Latency {
@@ -142,7 +140,7 @@ fn latency(settings: &Settings, seen: &Seen<'_>) -> (Evidence, Fault) {
     (weigh(slow(seen.canary), slow(seen.stable), SLOW), fault)
 }
 
-/// The end of the bucket that holds the 99th of a hundred answers; 0 without answers.
+/// The upper bound of the histogram bucket that contains the p99; 0 without responses.
 fn p99_micros(counts: &Counts) -> u64 {
     let all = counts.requests();
     let mut left = all.saturating_sub(all / 100);
@@ -155,7 +153,7 @@ fn p99_micros(counts: &Counts) -> u64 {
     0
 }
 
-/// The answers that surely took as long as `limit`: of a bucket's, the doubt is the canary's.
+/// Counts the responses that certainly took at least `limit`. A bucket that straddles the limit is not counted.
 fn slower(counts: &Counts, limit: u64) -> u64 {
     let slow = counts.latency.iter();
     slow.filter(|(bucket, _)| bounds_micros(**bucket).0 >= limit)
@@ -166,7 +164,7 @@ fn failed(counts: &Counts) -> Share {
     Share::new(counts.errors, counts.requests())
 }
 
-/// How both versions did: `0.4 % of its 250 requests failed (p99 34 ms), …`.
+/// Summarizes both versions' results: `0.4 % of its 250 requests failed (p99 34 ms), …`.
 #[must_use]
 pub fn compared(canary: &Counts, stable: &Counts) -> String {
     let p99 = |counts| millis(p99_micros(counts));
@@ -180,7 +178,7 @@ pub fn compared(canary: &Counts, stable: &Counts) -> String {
     format!("{text}, {of_stable} (p99 {})", p99(stable))
 }
 
-/// A time in words: `34 ms`.
+/// Formats a duration for messages: `34 ms`.
 fn millis(micros: u64) -> String {
     match micros {
         0..1_000 => format!("{micros} µs"),
@@ -189,14 +187,14 @@ fn millis(micros: u64) -> String {
     }
 }
 
-/// After the canary's name: `web-2: 4.2 % of its requests failed, …`.
+/// Written to follow the canary's name: `web-2: 4.2 % of its 250 requests failed, …`.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Errors { canary, stable } => {
                 write!(f, "{} requests failed, ", canary.in_words("its"))?;
                 if stable.is_of_nothing() {
-                    return f.write_str("and there were none to the stable version");
+                    return f.write_str("and the stable version received none");
                 }
                 f.write_str(&stable.in_words(STABLE))
             }
@@ -205,7 +203,7 @@ impl fmt::Display for Fault {
                 stable_micros,
             } => write!(
                 f,
-                "p99 of its answers is {}, of the stable version's {}",
+                "its p99 latency is {}, compared with {} for the stable version",
                 millis(*canary_micros),
                 millis(*stable_micros)
             ),
@@ -213,14 +211,14 @@ impl fmt::Display for Fault {
     }
 }
 
-/// A sentence about a step.
+/// Explains why the step is waiting.
 impl fmt::Display for Pending {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Paused => f.write_str("its weight was set to 0"),
-            Self::Young => f.write_str("its time is not over"),
-            Self::FewRequests => f.write_str("it has got too few requests to be judged"),
-            Self::Unclear(fault) => write!(f, "{fault}, which may be chance"),
+            Self::Young => f.write_str("the step's interval has not elapsed"),
+            Self::FewRequests => f.write_str("it has received too few requests to be evaluated"),
+            Self::Unclear(fault) => write!(f, "{fault}; not yet statistically significant"),
         }
     }
 }

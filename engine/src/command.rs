@@ -1,53 +1,52 @@
-//! The one replicated command: a stamped, guarded batch of object writes (step 5 of the walk).
-//! New features need no new command. Encoding is versioned; a decoder refuses what it can't read.
+//! The only replicated command: a timestamped batch of object writes with preconditions. New features need no new
+//! command. The encoding is versioned, and the decoder rejects versions it does not know.
 
 use skiff_api::{Key, Kind, Malformed, Millis, Object, Revision};
 
-/// The newest format of commands and snapshots: of their encoding, and of the kinds that may be in
-/// them. Servers of different versions share a log, so a leader writes nothing that one of the others
-/// does not understand; see [`Write::format`]. Formats 3 and 4 have no new kinds: since 3 servers write
-/// down whose key a node's name belongs to, since 4 they follow a change of the cluster's CA.
+/// The newest format of commands and snapshots, covering both their encoding and the kinds they may contain. Servers of
+/// different versions share a log, so a leader only writes what all servers support; see [`Write::format`]. Formats 3
+/// and 4 add no kinds: from 3, servers record which key owns a node name; from 4, they support CA rotation.
 pub const FORMAT: u16 = 8;
 
-/// The format that groups of writes came with.
+/// The first format that supports write groups.
 const GROUPS_SINCE: u16 = 6;
 
-/// What the log replicates.
+/// One entry of the replicated log.
 ///
-/// Whatever `apply` may not find out by itself was stamped by the proposer: the time, uids and
-/// random suffixes inside the objects.
+/// The proposer fills in everything nondeterministic, so that `apply` does not have to: the time, and the UIDs and
+/// random name suffixes in the objects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// The raft term in which it was proposed; for the record.
+    /// The Raft term in which the command was proposed. Informational only.
     pub term: u64,
     /// The proposer's clock.
     pub at: Millis,
-    /// The writes; each succeeds or conflicts by itself, in order.
+    /// The writes, applied in order. Each succeeds or conflicts independently.
     pub writes: Vec<Write>,
 }
 
-/// One guarded write.
+/// A write with a precondition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
     /// Creates or replaces an object.
     Put {
-        /// What must be there now.
+        /// The precondition on the stored object.
         expect: Expect,
-        /// The object; its key is the key written.
+        /// The new object, stored under its own key.
         object: Object,
     },
     /// Removes an object.
     Delete {
-        /// What must be there now; [`Expect::Absent`] makes no sense and always conflicts.
+        /// The precondition on the stored object. [`Expect::Absent`] always conflicts.
         expect: Expect,
         /// The object's key.
         key: Key,
     },
-    /// Writes that succeed or fail together. Key and outcome of the group are those of its first write.
+    /// An atomic group of writes. Its key and outcome are those of its first write.
     Group(Box<Group>),
 }
 
-/// Puts and deletes that succeed or fail together; made by [`Write::and`]. No group is inside another.
+/// Puts and deletes that succeed or fail together, built by [`Write::and`]. Groups never nest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
     pub(crate) first: Write,
@@ -60,12 +59,12 @@ impl Group {
     }
 }
 
-/// The guard of a write: what the writer saw.
+/// The precondition of a write: the state of the object that the writer read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expect {
-    /// No object of this key.
+    /// The object must not exist.
     Absent,
-    /// The object at exactly this revision.
+    /// The object must be at exactly this revision.
     At(Revision),
 }
 
@@ -79,7 +78,7 @@ impl Write {
         }
     }
 
-    /// Replaces `old` as it was read.
+    /// Replaces `old`, provided that it has not changed since it was read.
     #[must_use]
     pub fn replace(old: &Object, object: Object) -> Self {
         Self::Put {
@@ -88,7 +87,7 @@ impl Write {
         }
     }
 
-    /// Removes `old` as it was read.
+    /// Removes `old`, provided that it has not changed since it was read.
     #[must_use]
     pub fn remove(old: &Object) -> Self {
         Self::Delete {
@@ -97,13 +96,13 @@ impl Write {
         }
     }
 
-    /// Changes nothing, and conflicts unless `old` is as it was read: a condition of a group.
+    /// A no-op write that conflicts if `old` has changed. Used as a precondition in a group.
     #[must_use]
     pub fn unchanged(old: &Object) -> Self {
         Self::replace(old, old.clone())
     }
 
-    /// A group of this write and another one: both are applied, in order, or neither is.
+    /// Combines two writes into an atomic group, applied in order.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         let (mut group, other) = (self.into_group(), other.into_group());
@@ -112,7 +111,7 @@ impl Write {
         Self::Group(Box::new(group))
     }
 
-    /// The puts and deletes that it consists of.
+    /// The individual puts and deletes in this write.
     pub fn parts(&self) -> impl Iterator<Item = &Self> {
         let (first, rest) = match self {
             Self::Group(group) => (&group.first, group.rest.as_slice()),
@@ -131,7 +130,7 @@ impl Write {
         }
     }
 
-    /// An upper bound of the bytes of its encoding.
+    /// An upper bound on the encoded size, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -151,7 +150,7 @@ impl Write {
         }
     }
 
-    /// The oldest format that has it.
+    /// The oldest format that supports this write.
     #[must_use]
     pub fn format(&self) -> u16 {
         match self {
@@ -174,20 +173,20 @@ impl Write {
     }
 }
 
-/// Bytes that are not a command of a version known here.
+/// Why bytes cannot be decoded as a command.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CorruptCommand {
-    /// The bytes end too early or carry a length or tag that cannot be.
-    #[error("the command's bytes are damaged at offset {0}")]
+    /// The input is truncated or has an invalid length or tag.
+    #[error("the command is damaged at byte offset {0}")]
     Damaged(usize),
-    /// Written by a version that is newer than this binary.
-    #[error("the command has encoding version {0}, this binary reads up to {VERSION}")]
+    /// The command was written by a newer version than this binary.
+    #[error("the command has encoding version {0}, but this binary supports only up to {VERSION}")]
     Version(u8),
-    /// An object in it is not one.
-    #[error("the command holds an object that cannot be read: {0}")]
+    /// The command contains a malformed object.
+    #[error("the command contains a malformed object: {0}")]
     Object(#[source] Malformed),
-    /// It names a kind that this binary does not know.
-    #[error("the command names the unknown kind {0:?}")]
+    /// The command refers to a kind that this binary does not know.
+    #[error("the command refers to the unknown kind {0:?}")]
     Kind(String),
 }
 
@@ -199,11 +198,11 @@ const ABSENT: u8 = 0;
 const AT: u8 = 1;
 
 impl Command {
-    /// The newest encoding: the one that is written, and the last that is read.
+    /// The encoding version that this binary writes, and the newest that it reads.
     pub const VERSION: u8 = VERSION;
 
-    /// Appends the command's bytes: version, term, time, then the writes; integers little-endian,
-    /// texts and bodies behind a 32-bit length.
+    /// Appends the encoded command: version, term, time, then the writes. Integers are little-endian; strings and
+    /// bodies have a 32-bit length prefix.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(VERSION);
         out.extend_from_slice(&self.term.to_le_bytes());
@@ -212,16 +211,16 @@ impl Command {
         self.writes.iter().for_each(|write| put_write(out, write));
     }
 
-    /// How many bytes [`Command::encode`] will write, roughly; for admission by size.
+    /// An estimate of the size of [`Command::encode`]'s output, for enforcing size limits.
     #[must_use]
     pub fn size(&self) -> usize {
         24 + self.writes.iter().map(Write::size).sum::<usize>()
     }
 
-    /// Reads what [`Command::encode`] wrote.
+    /// Decodes the output of [`Command::encode`].
     ///
     /// # Errors
-    /// [`CorruptCommand`] if it is not that.
+    /// [`CorruptCommand`] if the bytes are not a valid command.
     pub fn decode(bytes: &[u8]) -> Result<Self, CorruptCommand> {
         let mut reader = Reader { bytes, at: 0 };
         let version = reader.byte()?;
@@ -265,7 +264,7 @@ fn put_write(out: &mut Vec<u8>, write: &Write) {
 }
 
 fn put_len(out: &mut Vec<u8>, len: usize) {
-    // Bodies are bounded far below 4 GiB at the door.
+    // The API server limits request bodies to far less than 4 GiB.
     out.extend_from_slice(&u32::try_from(len).unwrap_or(u32::MAX).to_le_bytes());
 }
 
@@ -441,7 +440,7 @@ mod tests {
         let err = Command::decode(&newer).unwrap_err();
         assert_eq!(
             err.to_string(),
-            "the command has encoding version 2, this binary reads up to 1"
+            "the command has encoding version 2, but this binary supports only up to 1"
         );
     }
 

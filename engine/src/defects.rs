@@ -1,5 +1,5 @@
-//! Objects that an older version stored with a malformed quantity or another [`Defect`]: how they are
-//! reported, enforced and repaired. The API refuses new defects.
+//! Reports, enforces and repairs objects that an older version stored with a malformed quantity or another [`Defect`].
+//! The API rejects new defects.
 
 use std::borrow::Cow;
 
@@ -10,20 +10,20 @@ use skiff_api::{Kind, Object, quantity};
 use crate::event::{self, Note, Severity};
 use crate::{Stamper, State, Write, plan};
 
-/// How many fields of one object a report names.
+/// Maximum number of fields listed in one report.
 const FIELDS_MAX: usize = 5;
 
 /// A stored object with defects.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// The object.
+    /// The affected object.
     pub object: Object,
-    /// The fields, the consequences and the remedy.
+    /// A message with the affected fields, the consequences and the fix.
     pub message: String,
 }
 
 impl Report {
-    /// The Warning Event, unless its namespace is being deleted.
+    /// Builds the Warning Event, unless the object's namespace is being deleted.
     #[must_use]
     pub fn event(&self, state: &State, stamper: &mut Stamper) -> Option<Write> {
         let note = Note {
@@ -41,7 +41,7 @@ impl Report {
 /// Finds all objects with defects. Parses nearly the whole state.
 #[must_use]
 pub fn scan(state: &State) -> Vec<Report> {
-    // These are the largest and the most numerous, and have no field that is checked.
+    // Skip the largest and most numerous kinds, which have no checked fields.
     let is_exempt = |kind: Kind| {
         kind.is_custom() || matches!(kind, Kind::ConfigMap | Kind::Event | Kind::Secret)
     };
@@ -61,7 +61,7 @@ fn report(object: &Object) -> Option<Report> {
         return None;
     }
     let enforced = if matches!(key.kind, Kind::ResourceQuota | Kind::LimitRange) {
-        " Meanwhile a size such as 1GB is enforced as 1G, and a limit that cannot be read admits nothing."
+        " Until then, a size such as 1GB is enforced as 1G, and an unparsable limit allows nothing."
     } else {
         ""
     };
@@ -78,7 +78,7 @@ fn report(object: &Object) -> Option<Report> {
     Some(Report { object, message })
 }
 
-/// A stored limit as it is enforced: `1GB` as `1G`. `None` if it cannot be read.
+/// The value at which a stored limit is enforced, such as `1G` for `1GB`. `None` if it cannot be parsed.
 pub(crate) fn enforced(limit: &str) -> Option<String> {
     if quantity::is_well_formed(limit) {
         Some(limit.to_owned())
@@ -87,8 +87,8 @@ pub(crate) fn enforced(limit: &str) -> Option<String> {
     }
 }
 
-/// The stored value with each defect replaced by what the `new` value has there. Checks for immutable
-/// fields compare with this, so that a defect can be corrected or removed wherever it is.
+/// The stored value with each defective field replaced by its value in `new`. Immutability checks compare against this,
+/// so that a defect can be fixed or removed even in an immutable field.
 pub(crate) fn as_repaired<'v>(kind: Kind, stored: &'v Value, new: &Value) -> Cow<'v, Value> {
     let mut repaired = Cow::Borrowed(stored);
     for Defect { pointer, .. } in kind.schema().defects(stored) {
@@ -102,7 +102,7 @@ pub(crate) fn as_repaired<'v>(kind: Kind, stored: &'v Value, new: &Value) -> Cow
         }
     }
     if let Cow::Owned(value) = &mut repaired {
-        // Drops the maps that are empty now.
+        // Remove maps that have become empty.
         drop(kind.schema().conform(value));
     }
     repaired

@@ -1,4 +1,4 @@
-//! Which kinds there are: those of the table, and those that the state's CustomResourceDefinitions define.
+//! Looks up the served kinds: the built-in ones and those defined by CustomResourceDefinitions.
 
 use skiff_api::{Key, Kind, Object, Owner, Resource};
 
@@ -10,7 +10,7 @@ pub(crate) fn definition_key(kind: Kind) -> Key {
 }
 
 impl State {
-    /// The kind that a path of the API names, in the version that it names.
+    /// Resolves the group, version and plural of an API path to a resource.
     #[must_use]
     pub fn resource(&self, group: &str, version: &str, plural: &str) -> Option<Resource> {
         if let Some(resource) = Resource::by_path(group, version, plural) {
@@ -28,7 +28,7 @@ impl State {
         Resource::built_in().chain(defined.flat_map(Resource::defined_by))
     }
 
-    /// Every kind of which there may be objects.
+    /// All built-in and custom kinds.
     pub fn kinds(&self) -> impl Iterator<Item = Kind> {
         Kind::all().chain(self.defined_kinds())
     }
@@ -38,7 +38,7 @@ impl State {
         definitions.filter_map(|object| Some(object.definition()?.kind))
     }
 
-    /// The key of an owner of `object`; `None` if it is of a kind that is not served.
+    /// The key of one of `object`'s owners; `None` if the owner's kind is not served.
     pub(crate) fn owner_key(&self, object: &Object, owner: &Owner) -> Option<Key> {
         let kind = owner.served_kind().or_else(|| {
             let mut kinds = self.defined_kinds().map(Kind::info);

@@ -1,8 +1,8 @@
-//! An object being changed by a plan: its value, and the write that comes of it.
+//! A mutable copy of an object, which a controller edits and then turns into a write.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 use serde_json::{Map, Value, json};
@@ -11,19 +11,19 @@ use skiff_api::{Kind, Object, Uid};
 use crate::command::Write;
 use crate::stamp::Stamper;
 
-/// A changed copy of an object, or a new one.
+/// An editable copy of an object, or a new object.
 #[derive(Clone, Debug)]
 pub struct Draft {
     kind: Kind,
     old: Option<Object>,
-    /// `spec` as it was: a change of it is a new generation.
+    /// The original `spec`, to detect changes that need a new generation.
     spec: Option<Value>,
-    /// The object's JSON, to be changed at will.
+    /// The object's JSON, for the caller to edit.
     pub value: Value,
 }
 
 impl Draft {
-    /// A copy of an object to change.
+    /// Starts a draft from an existing object.
     #[must_use]
     pub fn of(object: &Object) -> Self {
         let value = object.to_value();
@@ -35,7 +35,7 @@ impl Draft {
         }
     }
 
-    /// A new object with the metadata that every object has.
+    /// Starts a new object with its type, name, namespace, UID and creation timestamp.
     #[must_use]
     pub fn new(kind: Kind, namespace: &str, name: &str, stamper: &mut Stamper) -> Self {
         let info = kind.info();
@@ -73,7 +73,7 @@ impl Draft {
         self
     }
 
-    /// Takes over spec, labels, annotations and finalizers of a template.
+    /// Copies the spec, labels, annotations and finalizers from a template.
     #[must_use]
     pub fn with_template(mut self, template: &Value) -> Self {
         for field in ["labels", "annotations", "finalizers"] {
@@ -94,7 +94,7 @@ impl Draft {
         self
     }
 
-    /// Makes `owner` the controller of this object, beside the owners that it has.
+    /// Adds a controller reference to `owner`, keeping the existing owner references.
     #[must_use]
     pub fn owned_by(mut self, owner: &Object) -> Self {
         let info = owner.kind().info();
@@ -114,14 +114,14 @@ impl Draft {
         self
     }
 
-    /// Takes `owner` out of the owners of this object.
+    /// Removes the owner reference with this UID.
     #[must_use]
     pub fn released_by(mut self, owner: &Uid) -> Self {
         self.retain("ownerReferences", |entry| entry["uid"] != owner.as_str());
         self
     }
 
-    /// Keeps the entries of a list of the metadata that `keep` chooses; an empty list goes.
+    /// Filters a list in `metadata` with `keep`, and removes the list if it ends up empty.
     pub fn retain(&mut self, field: &str, keep: impl FnMut(&Value) -> bool) {
         let meta = &mut self.value["metadata"];
         if let Some(list) = meta[field].as_array_mut() {
@@ -144,7 +144,7 @@ impl Draft {
         };
     }
 
-    /// The write, or `None` if nothing was changed. A change of `spec` raises the generation.
+    /// Builds the write, or returns `None` if nothing changed. A change to `spec` increments the generation.
     #[must_use]
     pub fn write(mut self) -> Option<Write> {
         let Some(old) = self.old.take() else {
@@ -157,37 +157,37 @@ impl Draft {
         (!new.same_content(&old)).then(|| Write::replace(&old, new))
     }
 
-    /// The write that creates the object, if there is none of its name.
+    /// Builds a write that creates the object. It conflicts if the name is taken.
     #[must_use]
     pub fn create(self) -> Write {
         Write::create(self.object())
     }
 
-    /// The object as drafted.
+    /// Builds the drafted object.
     ///
     /// # Panics
-    /// If the draft's name was destroyed, which no plan does.
+    /// If `metadata.name` was removed from the draft, which no controller does.
     #[must_use]
     pub fn object(self) -> Object {
         whole(self.kind, self.value)
     }
 }
 
-/// An object of a value that was one, and in which the name was not touched.
+/// Builds an object from a value that is known to have a name.
 #[expect(
     clippy::expect_used,
-    reason = "plans change what is inside of objects, never what they are"
+    reason = "controllers edit an object's content, never its kind or name"
 )]
 pub(crate) fn whole(kind: Kind, value: Value) -> Object {
     Object::new(kind, value, None).expect("a changed object keeps its name")
 }
 
-/// The map under a field, made if it is missing.
+/// Returns the map under a field, creating it if it is missing.
 fn entry<'a>(value: &'a mut Value, field: &str) -> &'a mut Map<String, Value> {
     let slot = &mut value[field];
     if !slot.is_object() {
         *slot = Value::Object(Map::new());
     }
-    #[expect(clippy::expect_used, reason = "made a map two lines above")]
+    #[expect(clippy::expect_used, reason = "the value was just turned into a map")]
     slot.as_object_mut().expect("a map")
 }

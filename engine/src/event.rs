@@ -1,12 +1,11 @@
-//! Events: what happened to an object, in words for people.
+//! Records Kubernetes Events.
 //!
-//! An Event's name follows from what it says, so that saying it again finds the Event that is
-//! there and raises its count. Plans record transitions only: a plan that repeats itself would
-//! never come to rest.
+//! An Event's name is derived from its content, so a repeated Event increments the count of the existing one.
+//! Controllers must only record transitions: one that records an Event on every pass would never converge.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 use serde_json::json;
@@ -17,21 +16,21 @@ use crate::draft::Draft;
 use crate::stamp::{Stamper, digest, letters};
 use crate::state::State;
 
-/// The longest part of an Event's name that is taken from the object it is about; with the
-/// dot and the letters behind it, names stay within Kubernetes' 253 bytes.
+/// Length limit of the object's name within an Event's name. With the dot and hash suffix, the result stays within
+/// Kubernetes' 253 bytes.
 const NAME_PREFIX_MAX: usize = 230;
 
-/// How serious an event is.
+/// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// All is well.
+    /// Informational.
     Normal,
-    /// Somebody may want to look.
+    /// May need attention.
     Warning,
 }
 
 impl Severity {
-    /// The word on the wire.
+    /// The value of the Event's `type` field.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -41,22 +40,22 @@ impl Severity {
     }
 }
 
-/// What is said of an object.
+/// The content of an Event.
 #[derive(Clone, Copy, Debug)]
 pub struct Note<'a> {
-    /// The object that it is about.
+    /// The Event's `involvedObject`.
     pub about: &'a Object,
-    /// How serious it is.
+    /// The Event's `type`.
     pub severity: Severity,
-    /// One word in camel case, for machines.
+    /// A machine-readable reason in UpperCamelCase.
     pub reason: &'a str,
-    /// A sentence, for people.
+    /// A human-readable message.
     pub message: &'a str,
-    /// The component that says so: `deployment-controller`.
+    /// The reporting component, such as `deployment-controller`.
     pub source: &'a str,
 }
 
-/// Records a note: a new Event, or a higher count of the one that said the same before.
+/// Builds the write that creates an Event, or increments the count of an identical existing one.
 #[must_use]
 pub fn record(state: &State, note: &Note<'_>, stamper: &mut Stamper) -> Write {
     let key = key_of(note);
@@ -96,14 +95,15 @@ pub fn record(state: &State, note: &Note<'_>, stamper: &mut Stamper) -> Write {
     draft.create()
 }
 
-/// When the same was last recorded, as far as its Event is still kept.
+/// When an identical Event was last recorded, if that Event still exists.
 #[must_use]
 pub fn last_recorded(state: &State, note: &Note<'_>) -> Option<Millis> {
     let event = state.get(&key_of(note))?.to_value();
     Millis::parse(event["lastTimestamp"].as_str()?)
 }
 
-/// Events about cluster-scoped objects live in `default`, as in Kubernetes.
+/// The Event's key, derived from its content. Events about cluster-scoped objects are stored in `default`, as in
+/// Kubernetes.
 fn key_of(note: &Note<'_>) -> Key {
     let about = note.about.key();
     let namespace = if about.namespace.is_empty() {

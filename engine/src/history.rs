@@ -1,5 +1,5 @@
-//! The recent changes, for watches that begin in the past (step 8 of the walk).
-//! Bounded by bytes: what is older is forgotten and a watcher that asks for it starts over.
+//! A buffer of recent changes, for watches that start at a past revision. Its size is limited in bytes: the oldest
+//! changes are dropped, and a watcher that needs them must list again.
 
 use std::cmp::Ordering;
 
@@ -8,29 +8,29 @@ use skiff_api::{Object, Revision};
 
 use crate::apply::Change;
 
-/// The history no longer reaches back that far: `410 Gone`.
+/// The requested revision is older than the history (`410 Gone`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too old resource version: {asked} ({oldest})")]
 pub struct Expired {
-    /// What was asked for.
+    /// The requested revision.
     pub asked: Revision,
     /// The oldest revision that a watch can start from.
     pub oldest: Revision,
 }
 
-/// A bounded run of changes without gaps.
+/// A size-limited, gapless sequence of recent changes.
 #[derive(Debug)]
 pub struct History {
-    /// Shared with whoever reads it: a copy costs nothing.
+    /// A persistent vector, so that readers can clone it cheaply.
     changes: Vector<Change>,
-    /// Changes up to and including this revision are forgotten.
+    /// Changes up to and including this revision have been dropped.
     forgotten: Revision,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl History {
-    /// A history that begins behind `start` and holds about `bytes_max` bytes of objects.
+    /// Creates a history that starts after revision `start` and holds about `bytes_max` bytes of objects.
     #[must_use]
     pub fn new(start: Revision, bytes_max: usize) -> Self {
         Self {
@@ -41,23 +41,23 @@ impl History {
         }
     }
 
-    /// Tells an empty history where the state stands that it begins with.
+    /// Advances the starting revision of an empty history. Does nothing if it has changes.
     pub fn begin_at(&mut self, revision: Revision) {
         if self.changes.is_empty() {
             self.forgotten = self.forgotten.max(revision);
         }
     }
 
-    /// Forgets everything: what changed up to this revision is not known.
+    /// Drops all changes and restarts the history after `revision`.
     pub fn restart_at(&mut self, revision: Revision) {
         self.changes.clear();
         self.bytes = 0;
         self.forgotten = revision;
     }
 
-    /// Adds the next change and forgets the oldest ones over the bound.
+    /// Appends a change and drops the oldest ones beyond the size limit.
     pub fn push(&mut self, change: Change) {
-        // The first one says where the recovered state stood; after that there are no gaps.
+        // The first change reveals the revision of the recovered state. Later changes follow without gaps.
         self.begin_at(Revision(change.revision.0.saturating_sub(1)));
         self.bytes += weight(&change);
         self.changes.push_back(change);
@@ -70,17 +70,17 @@ impl History {
         }
     }
 
-    /// The revision up to which changes are forgotten.
+    /// The revision up to which changes have been dropped.
     #[must_use]
     pub const fn forgotten(&self) -> Revision {
         self.forgotten
     }
 
-    /// The changes after a revision, oldest first. Takes no longer for many than for few: they are
-    /// looked at while the iterator is read.
+    /// The changes after a revision, oldest first. The iterator is lazy, so this call is cheap however many changes
+    /// there are.
     ///
     /// # Errors
-    /// [`Expired`] if some of them are forgotten.
+    /// [`Expired`] if some of them have been dropped.
     pub fn since(
         &self,
         revision: Revision,
@@ -98,14 +98,14 @@ impl History {
                 Ordering::Greater
             }
         };
-        // None is equal: this is the place between the two sides.
+        // The comparison never returns `Equal`, so this is the index of the first newer change.
         let (Ok(first) | Err(first)) = self.changes.binary_search_by(side);
         Ok(self.changes.clone().skip(first).into_iter())
     }
 }
 
-/// The bytes that a change keeps alive: the object before it is mostly the one that the previous change
-/// to it keeps alive anyway, so only the one after it counts.
+/// The memory that a change retains, in bytes. Only the new object counts: the old one is usually retained by the
+/// previous change anyway.
 #[must_use]
 pub fn weight(change: &Change) -> usize {
     const OVERHEAD: usize = 512;

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::ops::Range;
 
-/// Ascending ranges with gaps between them.
+/// Sorted, disjoint, non-adjacent ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexes(Vec<Range<usize>>);
 
 impl Indexes {
-    /// Reads a set; `None` unless its numbers ascend.
+    /// Parses a set. Returns `None` if it is malformed or not in ascending order.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         let mut set = Self::default();
         for part in text.split_terminator(',') {
@@ -32,7 +32,7 @@ impl Indexes {
         self.0.iter().map(Range::len).sum()
     }
 
-    /// The lowest index from this one on that is not in the set.
+    /// The lowest index at or above `index` that is not in the set.
     pub(crate) fn gap_from(&self, index: usize) -> usize {
         let range = self
             .0

@@ -1,9 +1,8 @@
-//! The classes of Ingresses, as far as they decide whose one is, and the class that a new one gets
-//! that names none.
+//! Reads IngressClasses to find which controller handles an Ingress, and assigns the default class to new Ingresses.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 use serde_json::Value;
@@ -12,13 +11,13 @@ use skiff_api::{Kind, Object};
 
 use crate::state::State;
 
-/// All classes, as they are in the state.
+/// All stored IngressClasses, as JSON.
 pub(crate) fn list(state: &State) -> Vec<Value> {
     let classes = state.list(Kind::IngressClass, None);
     classes.map(Object::to_value).collect()
 }
 
-/// What of them decides.
+/// Extracts the fields that class selection depends on.
 pub(crate) fn read(classes: &[Value]) -> Vec<Class<'_>> {
     classes.iter().map(class).collect()
 }
@@ -35,13 +34,13 @@ fn class(value: &Value) -> Class<'_> {
     }
 }
 
-/// The class that an Ingress names, by its field or else by the annotation.
+/// An Ingress's class: `spec.ingressClassName`, or else the legacy annotation.
 pub(crate) fn named(ingress: &Value) -> Option<&str> {
     let field = ingress["spec"]["ingressClassName"].as_str();
     field.or_else(|| ingress["metadata"]["annotations"][OLD_CLASS].as_str())
 }
 
-/// Gives a new Ingress the default class, if it names none and there is one. Kubernetes'
+/// Assigns the default class, if there is one, to a new Ingress without a class. Equivalent to Kubernetes'
 /// `DefaultIngressClass` admission.
 pub(crate) fn begin(state: &State, ingress: &mut Value) {
     if named(ingress).is_some() {

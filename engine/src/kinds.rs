@@ -1,5 +1,5 @@
-//! What is particular about each kind: a file for each, with one value that says how the kind differs from a
-//! plain one. Whoever looks at objects of any kind asks [`rules`].
+//! Per-kind behavior: defaults, validation, warnings and table columns. Each kind has a module that defines its
+//! [`Rules`]; generic code looks them up with [`rules`].
 
 mod address;
 mod age;
@@ -69,42 +69,42 @@ pub(crate) use workload::{AUTO_ROLLBACK, RELOAD, is_template, pod_selector};
 use column::{AGE, Column, NAME};
 use warnings::Warnings;
 
-/// How a kind differs from [`PLAIN`].
+/// The per-kind hooks and settings. Each kind overrides some fields of [`PLAIN`].
 pub(crate) struct Rules {
-    /// What is wrong with a name for such an object.
+    /// Validates the object's name.
     pub(crate) name: fn(&str) -> Problems,
-    /// Fills in what the user left out. Doing it twice changes nothing more.
+    /// Applies defaults. Must be idempotent.
     pub(crate) default: fn(&mut Value),
-    /// The status that a new object begins with, whatever the request brought; `None` keeps that.
+    /// The initial status of a new object, replacing any in the request. `None` keeps the request's status.
     pub(crate) first_status: fn(&Value) -> Option<Value>,
-    /// Gives an updated object back what its main path may not write, beside its status.
+    /// Restores fields, other than status, that an update of the main resource may not change.
     pub(crate) keep: fn(&Value, &mut Value),
-    /// Checks an object by itself.
+    /// Validates the object on its own.
     pub(crate) validate: fn(&At<'_, '_>, &mut Errors),
-    /// Checks what may not change from the old object to the new one.
+    /// Validates an update, given the old and the new object.
     pub(crate) validate_update: fn(&At<'_, '_>, &At<'_, '_>, &mut Errors),
-    /// Checks what must fit the cluster's other objects. The object before the change comes along, if it is
-    /// not new: what a request leaves as it is, is not checked again.
+    /// Validates the object against other objects in the cluster. Updates also get the old object, so that unchanged
+    /// fields are not checked again.
     pub(crate) validate_among: fn(&State, Option<&Object>, &At<'_, '_>, &mut Errors),
-    /// Checks a status that somebody reports.
+    /// Validates a status update.
     pub(crate) validate_status: fn(&At<'_, '_>, &mut Errors),
-    /// Names what is understood but not acted on.
+    /// Warns about fields that are accepted but have no effect.
     pub(crate) warn: fn(&At<'_, '_>, &mut Warnings),
-    /// Where its pod or pod template is, as a JSON pointer.
+    /// JSON pointer to the kind's pod or pod template.
     pub(crate) pod: Option<&'static str>,
-    /// Whether the server counts the changes of `spec`.
+    /// Whether the server maintains `metadata.generation`.
     pub(crate) counts_generations: bool,
-    /// Fields of `status` that are decided once, at creation.
+    /// Fields of `status` that are set at creation and never change.
     pub(crate) lasting_status: &'static [&'static str],
-    /// Fields of `metadata` that a request to `status` leaves as they are.
+    /// Fields of `metadata` that a status update cannot change.
     pub(crate) kept_beside_status: &'static [&'static str],
-    /// What `kubectl get` prints.
+    /// The columns of `kubectl get`.
     pub(crate) columns: &'static [Column],
-    /// The fields that a selector may name, beside name and namespace.
+    /// Fields usable in field selectors, besides name and namespace.
     pub(crate) selectable: &'static [&'static str],
 }
 
-/// A kind with nothing of its own: stored as it comes.
+/// The default rules: the object is stored as submitted.
 const PLAIN: Rules = Rules {
     name: names::dns_subdomain,
     default: |_| {},
@@ -169,13 +169,13 @@ pub(crate) fn rules(kind: Kind) -> &'static Rules {
     }
 }
 
-/// Where objects of a kind have their pod template, as a JSON pointer; the empty one for a pod.
+/// JSON pointer to a kind's pod template. For a Pod it is the empty pointer.
 #[must_use]
 pub fn pod_template(kind: Kind) -> Option<&'static str> {
     rules(kind).pod
 }
 
-/// The headings of what `kubectl get` prints of a kind.
+/// The column headings of `kubectl get` for a resource.
 #[must_use]
 pub fn headings(of: &Resource) -> Vec<Heading<'_>> {
     match of.custom() {
@@ -188,7 +188,7 @@ pub fn headings(of: &Resource) -> Vec<Heading<'_>> {
     }
 }
 
-/// What an object has in these columns at a time.
+/// An object's table row at time `now`, matching [`headings`].
 #[must_use]
 pub fn cells(of: &Resource, object: &Value, now: Millis) -> Vec<Value> {
     match of.custom() {
@@ -200,7 +200,7 @@ pub fn cells(of: &Resource, object: &Value, now: Millis) -> Vec<Value> {
     }
 }
 
-/// The fields that a selector may name, beside name and namespace.
+/// The fields usable in field selectors, besides name and namespace.
 #[must_use]
 pub fn selectable(of: &Resource) -> Vec<&str> {
     let own = rules(of.kind()).selectable.iter().copied();

@@ -1,9 +1,8 @@
-//! What decides: the replicated state, the one command that changes it, admission, patches,
-//! controllers (`plan`), the scheduler, and the judge of canaries.
+//! Skiff's decision logic: the replicated state, the command that changes it, admission, patches, controllers, the
+//! scheduler and canary analysis.
 //!
-//! The law of this crate: synchronous and deterministic. It never waits, never reads a clock, a
-//! file or the environment, never draws randomness: time, uids and seeds are arguments.
-//! `clippy.toml` beside this crate's manifest enforces it.
+//! This crate is synchronous and deterministic. It never waits, never reads a clock, a file or the environment, and
+//! never generates randomness: time, UIDs and seeds are arguments. The crate's `clippy.toml` enforces this.
 
 pub mod admit;
 mod apply;

@@ -1,11 +1,11 @@
-//! The cluster's network: which addresses and ports there are to give, and who gets which.
+//! The cluster's network settings, and the allocation of Service IPs and node ports.
 //!
-//! Pure, and the same for the same state: nothing here draws a number. What is free follows from
-//! the objects that are there, so that nothing has to be given back.
+//! Allocation is deterministic. Free addresses and ports are derived from the existing objects, so nothing ever has to
+//! be released.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 mod allocate;
@@ -29,58 +29,57 @@ use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Where the settings of the cluster's network are kept.
+/// The namespace of the ConfigMap that holds the network settings.
 pub const CONFIG_NAMESPACE: &str = "kube-system";
 /// The ConfigMap's name.
 pub const CONFIG_NAME: &str = "skiff-network";
 
-/// The service that stands for the API servers: its namespace and name.
+/// Namespace and name of the Service for the API servers.
 pub const API_SERVICE: (&str, &str) = ("default", "kubernetes");
 
-/// Fewer addresses than this are no range for services: the first is the API's, and some hundred
-/// services are nothing.
+/// The smallest Service range. The API takes the first address, and a few hundred Services are common.
 const SERVICE_PREFIX_MAX: u8 = 24;
-/// A larger range of services would be a mistake in writing; Kubernetes' own bound.
+/// The largest Service range. Same limit as in Kubernetes; anything larger is probably a typo.
 const SERVICE_PREFIX_MIN: u8 = 12;
-/// Pods' addresses are cut into ranges of this size, one for each node.
+/// Prefix length of each node's pod CIDR.
 const NODE_PREFIX: u8 = 24;
-/// Two nodes at least must fit in.
+/// The smallest pod range. It must fit at least two nodes.
 const POD_PREFIX_MAX: u8 = NODE_PREFIX - 1;
-/// A range larger than 10.0.0.0/8 is nobody's.
+/// The largest pod range: the size of 10.0.0.0/8, the largest private range.
 const POD_PREFIX_MIN: u8 = 8;
 
-/// What the cluster's network is made of; decided once, when the cluster is made.
+/// The cluster's network settings, fixed when the cluster is created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// The addresses of all pods.
+    /// The range of all pod IPs.
     pub pods: Range,
-    /// The prefix of the range that each node gets of them.
+    /// Prefix length of each node's pod CIDR.
     pub node_prefix: u8,
-    /// The addresses of services.
+    /// The range of Service cluster IPs.
     pub services: Range,
-    /// The ports of services at the nodes' addresses.
+    /// The range of node ports.
     pub node_ports: RangeInclusive<u16>,
-    /// What names of services end with.
+    /// The cluster's DNS domain.
     pub domain: String,
 }
 
-/// Why settings cannot be those of a cluster.
+/// Why network settings are invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsError {
     /// A range is too small or too large for its purpose.
-    #[error("{range}: the range of {what} must be between /{min} and /{max}")]
+    #[error("{range}: the range for {what} must be between /{min} and /{max}")]
     Size {
         /// The range.
         range: Range,
-        /// Whose addresses.
+        /// The purpose of the range: `pods` or `services`.
         what: &'static str,
-        /// The shortest prefix.
+        /// The shortest allowed prefix.
         min: u8,
-        /// The longest prefix.
+        /// The longest allowed prefix.
         max: u8,
     },
-    /// An address would be both.
-    #[error("the range of pods {pods} and that of services {services} overlap")]
+    /// The pod range and the Service range overlap.
+    #[error("the pod range {pods} and the service range {services} overlap")]
     Overlap {
         /// The pods' range.
         pods: Range,
@@ -102,10 +101,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Settings with these ranges, and defaults for the rest.
+    /// Creates settings with these ranges, and defaults for the rest.
     ///
     /// # Errors
-    /// [`SettingsError`] if the ranges cannot be used, or not together.
+    /// [`SettingsError`] if a range has an invalid size or the two overlap.
     pub fn new(pods: Range, services: Range) -> Result<Self, SettingsError> {
         let sizes = [
             (pods, "pods", POD_PREFIX_MIN, POD_PREFIX_MAX),
@@ -131,8 +130,7 @@ impl Settings {
         })
     }
 
-    /// The cluster's settings. What its ConfigMap lacks, or says in a way that cannot be read, is
-    /// as it is by default.
+    /// Reads the settings from the cluster's ConfigMap. Missing or unparsable entries get their defaults.
     #[must_use]
     pub fn read(state: &State) -> Self {
         let key = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
@@ -163,8 +161,8 @@ impl Settings {
         }
     }
 
-    /// The ConfigMap that holds them. It says of itself that it never changes: addresses of these
-    /// ranges are in use everywhere.
+    /// Builds the ConfigMap that stores these settings. It is immutable, because addresses from these ranges are in use
+    /// throughout the cluster.
     #[must_use]
     pub fn config_map(&self, stamper: &mut Stamper) -> Draft {
         let (first, last) = (self.node_ports.start(), self.node_ports.end());
@@ -180,7 +178,7 @@ impl Settings {
             .with("immutable", true.into())
     }
 
-    /// The address of the service that stands for the API servers: the first one.
+    /// The cluster IP of the API servers' Service: the first usable address of the Service range.
     #[must_use]
     pub fn api_address(&self) -> Ipv4Addr {
         self.services.nth(1)

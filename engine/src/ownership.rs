@@ -1,9 +1,12 @@
-//! Who owns which fields of an object (`metadata.managedFields`), and server-side apply, which decides by
-//! that (step 3 of the walk). Functions from values to values: nothing here writes or reads a clock.
+//! Field ownership (`metadata.managedFields`) and server-side apply. All functions are pure: nothing here writes or
+//! reads a clock.
 //!
-//! - `fields`: sets of fields; `walk`: which fields a value has, and what differs between two values;
-//! - `merge`: what applying does to a value; `entries`: the form of `managedFields`;
-//! - `apply`: one request to apply, with its conflicts; here: what every other write means for owners.
+//! - `fields`: sets of field paths;
+//! - `walk`: lists a value's fields, and diffs two values;
+//! - `merge`: merges an applied configuration into a value;
+//! - `entries`: parses and serializes `managedFields`;
+//! - `apply`: handles one apply request, including conflicts;
+//! - this module: updates ownership for all other writes.
 
 mod apply;
 mod entries;
@@ -24,29 +27,29 @@ use entries::{Entry, Manager, Operation};
 use fields::Fields;
 use walk::Changes;
 
-/// Who writes an object, as far as its fields' owners are concerned.
+/// The kind of writer, which determines how field ownership is updated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writer<'a> {
-    /// A part of Skiff. Nobody owns what it writes (`docs/decisions/0029`).
+    /// A Skiff component. The fields it writes get no owner (`docs/decisions/0029`).
     Skiff,
-    /// A client that creates, updates or patches, by the name of its field manager.
+    /// A client's create, update or patch, with its field manager name.
     Client(&'a str),
-    /// A client that applies: [`apply`] has settled already who owns what.
+    /// A server-side apply, for which [`apply`] has already computed the ownership.
     Applier,
 }
 
-/// What is written to.
+/// The target of a write.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
     /// The object's kind, in the version of the request.
     pub of: &'a Resource,
-    /// The part of the object that the request names.
+    /// The subresource that the request writes, if any.
     pub part: Option<Subresource>,
     /// The time of the request.
     pub at: Millis,
 }
 
-/// Fields of `metadata` that nobody owns: they tell which object it is, or are the server's.
+/// Fields of `metadata` that never have an owner, because they identify the object or are set by the server.
 const UNOWNED: [&str; 9] = [
     "creationTimestamp",
     "generation",
@@ -66,7 +69,7 @@ impl Scope<'_> {
         self.of.schema()
     }
 
-    /// The version under which fields are recorded: the same one, whichever a request uses.
+    /// The API version recorded in `managedFields`: always the storage version, whichever one the request uses.
     fn version(&self) -> String {
         self.of.stored_api_version()
     }
@@ -80,8 +83,7 @@ impl Scope<'_> {
         }
     }
 
-    /// Leaves out the fields that nobody owns, and those that a request to this part of the object cannot
-    /// change.
+    /// Removes the fields that never have an owner, and those that this resource or subresource cannot change.
     fn owned(&self, mut fields: Fields) -> Fields {
         fields.is_member = false;
         let has_status = self.of.has(Subresource::Status);
@@ -110,8 +112,8 @@ impl Scope<'_> {
     }
 }
 
-/// Brings the `managedFields` of a changed or new object up to date: fields that it changes are taken from
-/// their owners. They leave the value, and come back as the JSON that is written: nobody else looks at them.
+/// Updates `managedFields` for a new or changed object: changed fields are taken from their previous owners. Removes
+/// `managedFields` from `new` and returns the result as serialized JSON, since no later step reads it.
 pub(crate) fn record(
     writer: Writer<'_>,
     scope: &Scope<'_>,
@@ -124,7 +126,7 @@ pub(crate) fn record(
     match (writer, old) {
         (Writer::Skiff, _) => written(stored),
         (Writer::Client(name), _) => {
-            // Only a change of the whole object may say who owns what.
+            // A client may only set `managedFields` in an update of the main resource.
             let brought = brought.filter(|_| old.is_some() && scope.part.is_none());
             updated(name, scope, (old, new), brought)
         }
@@ -145,7 +147,7 @@ fn take_managed(object: &mut Value) -> Option<Value> {
     object.get_mut("metadata")?.as_object_mut()?.remove(MANAGED)
 }
 
-/// The `managedFields` after a write that is no apply.
+/// The `managedFields` after a write other than an apply.
 fn updated(
     name: &str,
     scope: &Scope<'_>,
@@ -155,7 +157,7 @@ fn updated(
     let stored = old.and_then(managed);
     let told = brought.as_ref().filter(|told| Some(*told) != stored);
     let has_none = told.or(stored).is_none_or(entries::is_reset);
-    // As in Kubernetes, an object without owners gets some when somebody applies to it.
+    // As in Kubernetes, an existing object without `managedFields` is not tracked until its first apply.
     if old.is_some() && has_none {
         return None;
     }
@@ -182,7 +184,7 @@ fn updated(
     entries::write(owners, &version)
 }
 
-/// Takes fields that change from their owners.
+/// Removes the changed fields from all their owners.
 fn release(owners: &mut [Entry], changes: &Changes) {
     for owner in owners {
         owner.fields.subtract(&changes.gone);
@@ -190,7 +192,7 @@ fn release(owners: &mut [Entry], changes: &Changes) {
     }
 }
 
-/// Whether the same managers own the same fields, whenever that began.
+/// Whether the same managers own the same fields, ignoring timestamps.
 fn same_owners(one: Option<&Value>, other: Option<&Value>, scope: &Scope<'_>) -> bool {
     let read = |entries: Option<&Value>| {
         let mut owners = entries::read(entries?, &scope.version()).ok()?;

@@ -1,6 +1,6 @@
-//! The three patch dialects of the Kubernetes API, as functions from value to value (step 4 of
-//! the walk). A patch knows nothing of admission: what comes out is defaulted and validated as
-//! any other object. Never recurses deeper than [`DEPTH_MAX`], never grows without bound.
+//! The three patch formats of the Kubernetes API, as pure functions. Patching is independent of admission: the result
+//! is defaulted and validated like any other object. Recursion is limited to [`DEPTH_MAX`], and the growth of the
+//! result is limited too.
 
 mod json;
 mod merge;
@@ -13,39 +13,38 @@ use serde_json::Value;
 use skiff_api::schema::Type;
 use skiff_api::{Reason, Status};
 
-/// How deep a value may nest, before and after a patch: what the JSON parser accepts as well.
+/// Maximum nesting depth before and after a patch. Matches the JSON parser's limit.
 pub const DEPTH_MAX: usize = 128;
 
-/// The language a patch is written in.
+/// The format of a patch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// RFC 6902, `application/json-patch+json`: a list of operations.
     Json,
     /// RFC 7386, `application/merge-patch+json`: lists are replaced, null deletes.
     Merge,
-    /// `application/strategic-merge-patch+json`: lists are merged by the key of their items.
+    /// `application/strategic-merge-patch+json`: lists are merged by their items' merge key.
     Strategic,
 }
 
-/// Why a patch could not be applied; worded as kube-apiserver does.
+/// Why a patch could not be applied, in kube-apiserver's wording.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatchError {
-    /// The patch itself is malformed, whatever it is applied to: 400.
+    /// The patch is malformed, regardless of the object: 400.
     #[error("{0}")]
     Malformed(String),
-    /// The patch does not fit the object: 422.
+    /// The patch cannot be applied to this object: 422.
     #[error("{0}")]
     DoesNotApply(String),
-    /// More work, or a larger result, than one patch may ask for: 413.
+    /// The patch exceeds a limit on work or result size: 413.
     #[error("{0}")]
     TooLarge(String),
 }
 
-/// Applies a patch to an object of a type.
+/// Applies a patch to an object with the schema `of`.
 ///
 /// # Errors
-/// The patch is malformed, does not apply, or asks for too much; the object is then unchanged
-/// for the caller, who still holds it.
+/// The patch is malformed, does not apply, or exceeds a limit. No partial result is returned.
 pub fn apply(
     dialect: Dialect,
     of: Type<'_>,
@@ -59,7 +58,7 @@ pub fn apply(
     }
 }
 
-/// How a message names the type of a value, as Go does.
+/// Go's name for a value's type, for error messages.
 fn type_name(value: &Value) -> &'static str {
     match value {
         Value::Null => "nil",

@@ -1,12 +1,11 @@
-//! Controllers: each decides, for one key, what the cluster lacks (steps 9, 10 and 12 of the walk).
+//! The controllers. Each computes, for one key, the writes that bring the cluster closer to the desired state.
 //!
-//! A plan reads a snapshot and returns writes, each guarded by the revision that it saw. It never
-//! remembers, never waits, and writes only what its controller owns. Planning again after the
-//! writes were applied must come to rest.
+//! A controller reads a snapshot and returns writes, each guarded by the revision that it read. It keeps no state,
+//! never waits, and writes only the fields that it owns. Repeated passes must converge to no writes.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
 )]
 
 mod aggregation;
@@ -62,60 +61,58 @@ use crate::event::{self, Note};
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// What one pass over one key decided.
+/// The result of one controller pass over one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// To be proposed together, as one command.
+    /// The writes, to be proposed together as one command.
     pub writes: Vec<Write>,
-    /// Time itself will change what the plan says, at this time: look again then. A time that is
-    /// not later than now says that this was only a part; otherwise a second pass over the applied
-    /// writes writes nothing.
+    /// When to reconcile this key again, because the result depends on time. A time not later than now means that work
+    /// remains. In every other case, a second pass after these writes are applied writes nothing.
     pub again_at: Option<Millis>,
 }
 
 impl Plan {
-    /// Adds what a draft changed, if anything.
+    /// Adds the write for a draft, if the draft changed anything.
     fn change(&mut self, draft: Draft) {
         self.writes.extend(draft.write());
     }
 
-    /// Adds an event.
+    /// Adds a write that records an Event.
     fn note(&mut self, state: &State, note: &Note<'_>, stamper: &mut Stamper) {
         self.writes.push(event::record(state, note, stamper));
     }
 
-    /// Asks to be run again now if it wrote anything: this was only the first part.
+    /// Requeues the key immediately if there are writes, because more work may follow from them.
     fn again_if_written(&mut self, now: Millis) {
         if !self.writes.is_empty() {
             self.look_again(now);
         }
     }
 
-    /// Asks to be run again at a time, if no earlier one is asked for.
+    /// Requeues the key at `at`, unless an earlier time is already set.
     fn look_again(&mut self, at: Millis) {
         self.again_at = Some(self.again_at.map_or(at, |sooner| sooner.min(at)));
     }
 }
 
-/// One controller, as data for the loop that runs it on the leader.
+/// A controller, described as data for the loop that runs it on the leader.
 ///
-/// The loop keeps a set of keys: those that [`wakes`](Self::wakes) names for each change, those
-/// whose [`Plan::again_at`] has come, and now and then all of [`resync`](Self::resync). For each
-/// it takes a snapshot, plans, proposes the writes and waits for their outcome before it plans
-/// the same key again.
+/// The loop keeps a queue of keys: those that [`wakes`](Self::wakes) returns for each change, those whose requeue time
+/// has come, and periodically all keys from [`resync`](Self::resync). For each key it takes a snapshot, reconciles, and
+/// proposes the writes. It waits for their outcome before it reconciles the same key again.
 #[derive(Clone, Copy, Debug)]
 pub struct Controller {
-    /// For logs and metrics.
+    /// The name used in logs and metrics.
     pub name: &'static str,
-    /// The keys that a change concerns. The state is the one after the change.
+    /// Returns the keys to reconcile after a change. The state already includes the change.
     pub wakes: fn(&State, &Change) -> Vec<Key>,
-    /// Every key there is to plan.
+    /// Returns all keys that the controller is responsible for.
     pub resync: fn(&State) -> Vec<Key>,
-    /// What to write for a key, which need not exist any more.
+    /// Computes the writes for a key. The object may no longer exist.
     pub plan: fn(&State, &Key, &mut Stamper) -> Plan,
 }
 
-/// Every controller that needs nothing but the state.
+/// All controllers whose only input is the state.
 #[must_use]
 pub fn controllers() -> Vec<Controller> {
     vec![
@@ -150,20 +147,20 @@ fn all(state: &State, kind: Kind) -> Vec<Key> {
     objects.map(|object| object.key().clone()).collect()
 }
 
-/// The key of the controller of an object, if it is of this kind of the table.
+/// The key of the object's controlling owner, if that owner is of the built-in kind `kind`.
 pub(crate) fn controller_key(object: &Object, kind: Kind) -> Option<Key> {
     let owner = object.meta().controller()?;
     let is_it = owner.served_kind() == Some(kind);
     is_it.then(|| Key::new(kind, &object.key().namespace, &owner.name))
 }
 
-/// The keys of the controllers of an object of this kind, before and after a change.
+/// The keys of the changed object's controlling owner of kind `kind`, before and after the change.
 fn controllers_of(change: &Change, kind: Kind) -> impl Iterator<Item = Key> {
     let sides = [&change.was, &change.now].into_iter().flatten();
     sides.filter_map(move |object| controller_key(object, kind))
 }
 
-/// The objects of a kind that name an owner of their own namespace.
+/// The objects of `kind` that `owner` owns in its own namespace.
 fn dependents<'a>(
     state: &'a State,
     owner: &'a Object,
@@ -175,12 +172,12 @@ fn dependents<'a>(
     })
 }
 
-/// Whether a text is anywhere in an object: a filter that spares parsing most objects.
+/// Whether `text` occurs in the object's JSON: a cheap filter that avoids parsing most objects.
 pub(crate) fn mentions(object: &Object, text: &str) -> bool {
     std::str::from_utf8(object.body()).is_ok_and(|body| body.contains(text))
 }
 
-/// Whether new objects may be made in a namespace.
+/// Whether objects may be created in the namespace, that is, it is not terminating.
 pub(crate) fn is_open(state: &State, namespace: &str) -> bool {
     let namespace = state.get(&Key::cluster(Kind::Namespace, namespace));
     namespace.is_none_or(|namespace| namespace.meta().deletion.is_none())

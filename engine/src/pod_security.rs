@@ -1,9 +1,9 @@
-//! Pod Security: which pods a namespace takes. Its labels name levels of Kubernetes' Pod Security
-//! Standards; what they leave open, the cluster's own ConfigMap decides. All words are Kubernetes'.
+//! Pod Security: decides which pods a namespace allows. Namespace labels select levels of Kubernetes' Pod Security
+//! Standards, with defaults from a cluster-wide ConfigMap. All messages use Kubernetes' wording.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 mod checks;
@@ -23,24 +23,24 @@ use crate::stamp::Stamper;
 use crate::state::State;
 use look::Pod;
 
-/// What the names of a namespace's labels begin with.
+/// Prefix of the Pod Security labels on a namespace.
 const PREFIX: &str = "pod-security.kubernetes.io/";
-/// Where the levels of namespaces without labels are kept.
+/// Namespace and name of the ConfigMap with the default levels.
 const CONFIG_NAMESPACE: &str = "kube-system";
 const CONFIG_NAME: &str = "skiff-pod-security";
 
-/// How much pods may ask for, from everything to little.
+/// A Pod Security Standards level, from least to most restrictive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Everything.
+    /// No restrictions.
     Privileged,
-    /// Nothing that is known to give a pod its host.
+    /// Blocks known privilege escalations.
     Baseline,
-    /// What a hardened pod needs.
+    /// Also requires pod hardening.
     Restricted,
 }
 
-/// A word that names no level.
+/// The string is not a valid level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be one of privileged, baseline, restricted")]
 pub struct NotLevel;
@@ -68,7 +68,7 @@ impl fmt::Display for Level {
     }
 }
 
-/// The version of Kubernetes whose checks count: 1.`minor`, or the latest.
+/// The Kubernetes minor version whose checks apply; `None` means `latest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Version(Option<u16>);
 
@@ -98,7 +98,7 @@ impl fmt::Display for Version {
     }
 }
 
-/// A level as of a version; as text, `restricted:latest`.
+/// A level at a specific version, printed as `restricted:latest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standard {
     pub(crate) level: Level,
@@ -121,8 +121,7 @@ impl Standard {
         self.version == other.version
     }
 
-    /// What a pod, or the template of one, asks for and may not have. Short for lists of pods,
-    /// with details for one.
+    /// Describes how a pod or template violates this standard; `None` if it complies.
     pub(crate) fn violations(self, pod: &Value, detail: Detail) -> Option<String> {
         let pod = Pod::new(pod, self.version.minor());
         let found = checks::run(self.level, &pod);
@@ -137,7 +136,7 @@ impl Standard {
     }
 }
 
-/// How much is said of a violation.
+/// The verbosity of a violation message: full for one pod, short for lists of pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Detail {
     /// `privileged (container "web" must not set securityContext.privileged=true)`
@@ -146,18 +145,18 @@ pub(crate) enum Detail {
     Short,
 }
 
-/// What a namespace does about pods.
+/// A namespace's Pod Security policy: one standard per mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Policy {
-    /// Pods beyond this are refused.
+    /// Pods that violate this standard are rejected.
     pub(crate) enforce: Standard,
-    /// They are told of in the server's log.
+    /// Violations of this standard are written to the server's log.
     pub(crate) audit: Standard,
-    /// Their authors are warned.
+    /// Violations of this standard are returned to the client as warnings.
     pub(crate) warn: Standard,
 }
 
-/// A label that says nothing.
+/// A Pod Security label with an invalid value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Mistake {
     pub(crate) label: String,
@@ -173,7 +172,7 @@ impl Policy {
         warn: Standard::NONE,
     };
 
-    /// The policy of namespaces without labels.
+    /// The cluster-wide default policy, for namespaces without labels.
     pub(crate) fn defaults(state: &State) -> Self {
         let config = state.get(&config_key()).map(|config| config.to_value());
         let given = |name: &str| config.as_ref()?["data"][name].as_str();
@@ -189,12 +188,13 @@ impl Policy {
         }
     }
 
-    /// The policy that labels ask for, and what is wrong with them.
+    /// The policy selected by a namespace's labels, and the labels that are invalid.
     pub(crate) fn by_labels(defaults: Self, labels: &Labels) -> (Self, Vec<Mistake>) {
         Self::read(defaults, |name| labels.get(&format!("{PREFIX}{name}")))
     }
 
-    /// What cannot be read is taken for the strictest level where it enforces, and for none elsewhere.
+    /// Parses the settings over `defaults`. An invalid level counts as `restricted` for `enforce`, and as `privileged`
+    /// for `audit` and `warn`.
     fn read<'a>(defaults: Self, given: impl Fn(&str) -> Option<&'a str>) -> (Self, Vec<Mistake>) {
         let (mut policy, mut mistakes) = (defaults, Vec::new());
         let modes = [
@@ -221,7 +221,8 @@ impl Policy {
                 });
             }
         }
-        // Whoever is refused pods wants to know it of templates, too.
+        // Unless set explicitly, `warn` is raised to the `enforce` level, so that users learn when a template's pods
+        // will be rejected.
         let is_level = given("enforce").is_some_and(|level| level.parse::<Level>().is_ok());
         if given("warn").is_none() && is_level && policy.enforce.level > policy.warn.level {
             policy.warn.level = policy.enforce.level;
@@ -233,20 +234,20 @@ impl Policy {
     }
 }
 
-/// Why a namespace refuses a pod, or all pods of a template; `None` if it takes them.
+/// Why the namespace rejects a pod, or the pods of a template; `None` if it allows them.
 pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<String> {
     let enforced = Policy::of(state, namespace).enforce;
     let found = enforced.violations(pod, Detail::Full)?;
     Some(format!("violates PodSecurity \"{enforced}\": {found}"))
 }
 
-/// Where the policy of namespaces without labels is kept.
+/// The key of the ConfigMap with the default policy.
 #[must_use]
 pub fn config_key() -> Key {
     Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME)
 }
 
-/// Makes a level that of all namespaces without a label; `None` if it is.
+/// Sets the default `enforce` level for namespaces without a label. Returns `None` if it is already set to `level`.
 #[must_use]
 pub fn set_default(state: &State, level: Level, stamper: &mut Stamper) -> Option<Write> {
     let key = config_key();

@@ -1,4 +1,4 @@
-//! The priority of pods: a new pod gets the value and the preemption policy of its PriorityClass.
+//! Pod priority: a new pod gets the value and the preemption policy of its PriorityClass.
 
 use serde_json::Value;
 use skiff_api::json::{at, flag, int, name, text};
@@ -7,7 +7,7 @@ use skiff_api::{Key, Kind, Object};
 use crate::admit::{entry, fill};
 use crate::{Draft, Stamper, State, Write};
 
-/// The classes that every cluster has. They hold also before their objects are written.
+/// The built-in system classes. They apply even before their objects have been created.
 pub(crate) const SYSTEM: [(&str, i64); 2] = [
     ("system-cluster-critical", 2_000_000_000),
     ("system-node-critical", 2_000_001_000),
@@ -15,7 +15,7 @@ pub(crate) const SYSTEM: [(&str, i64); 2] = [
 
 const PREEMPTS: &str = "PreemptLowerPriority";
 
-/// What a class gives to its pods. The default is for pods without a class.
+/// The settings that a PriorityClass gives its pods. `Default` is for pods without a class.
 #[derive(Default)]
 struct Class {
     name: String,
@@ -24,7 +24,7 @@ struct Class {
 }
 
 impl Class {
-    /// The class of a pod or template; `None` if it names one that does not exist.
+    /// The class of a pod or template; `None` if the named class does not exist.
     fn of(state: &State, pod: &Value) -> Option<Self> {
         let name = text(pod, "/spec/priorityClassName");
         if name.is_empty() {
@@ -54,7 +54,7 @@ impl Class {
         }
     }
 
-    /// The fields of a pod's spec that follow from the class.
+    /// The pod spec fields that this class determines.
     fn fields(&self) -> [(&'static str, Value); 2] {
         let policy = if self.never_preempts {
             "Never"
@@ -68,7 +68,7 @@ impl Class {
     }
 }
 
-/// The class of pods that name none; the lowest one, if a race has made several.
+/// The class marked `globalDefault`. If a race has left several, the one with the lowest value.
 pub(crate) fn global_default(state: &State) -> Option<Value> {
     state
         .list(Kind::PriorityClass, None)
@@ -83,7 +83,7 @@ pub(crate) fn of(state: &State, pod: &Value) -> i64 {
     Class::of(state, pod).map_or(0, |class| class.value)
 }
 
-/// Why a pod cannot be created: its class does not exist, or it contradicts its class. `pod` may be a template.
+/// Why a pod or template is rejected: its class does not exist, or its spec contradicts the class.
 pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
     let Some(class) = Class::of(state, pod) else {
         let name = text(pod, "/spec/priorityClassName");
@@ -92,12 +92,12 @@ pub(crate) fn refusal(state: &State, pod: &Value) -> Option<String> {
     class.fields().into_iter().find_map(|(field, value)| {
         let given = at(pod, "/spec").get(field)?;
         (!given.is_null() && *given != value).then(|| {
-            format!("spec.{field} is {given}, but spec.priorityClassName makes it {value}")
+            format!("spec.{field} is {given}, but spec.priorityClassName requires {value}")
         })
     })
 }
 
-/// Gives a new pod what its class says.
+/// Sets a new pod's priority fields from its class.
 pub(crate) fn complete(state: &State, pod: &mut Value) {
     let class = Class::of(state, pod).unwrap_or_default();
     let spec = entry(pod, "spec");
@@ -107,7 +107,7 @@ pub(crate) fn complete(state: &State, pod: &mut Value) {
     }
 }
 
-/// Gives an updated pod back what [`complete`] wrote and the request left out.
+/// Restores the fields set by [`complete`] if an update omits them.
 pub(crate) fn keep(old: &Value, new: &mut Value) {
     for field in ["priority", "preemptionPolicy", "priorityClassName"] {
         if let Some(value) = at(old, "/spec").get(field) {
@@ -116,7 +116,7 @@ pub(crate) fn keep(old: &Value, new: &mut Value) {
     }
 }
 
-/// The writes that create the system's classes that are missing.
+/// The writes that create any missing system classes.
 pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
     SYSTEM
         .into_iter()

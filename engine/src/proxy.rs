@@ -1,5 +1,5 @@
-//! Decides which pod gets a request to `pods/NAME/proxy` or `services/NAME/proxy`.
-//! The result is always a pod of the same namespace, never an address.
+//! Resolves a request to `pods/NAME/proxy` or `services/NAME/proxy` to a pod. The result is always a pod in the same
+//! namespace, never an arbitrary address.
 
 use std::sync::Arc;
 
@@ -10,26 +10,26 @@ use skiff_api::{Key, Kind, Object, Reason, Status, Uid};
 use crate::State;
 use crate::webhook::{Backend, backends};
 
-/// A port of a pod.
+/// The pod and port that a proxy request is sent to.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Destination {
     /// The pod's node.
     pub node: Arc<str>,
-    /// The pod.
+    /// The pod's UID.
     pub uid: Uid,
     /// The port.
     pub port: u16,
-    /// The value of the header `Host`.
+    /// The value of the `Host` header.
     pub host: String,
-    /// Whether the port speaks TLS.
+    /// Whether to connect with TLS.
     pub is_tls: bool,
 }
 
-/// The destination for a key whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. `chance` chooses among the
-/// pods of a Service.
+/// Resolves a key whose name is `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. `chance` is a random number that picks one
+/// of a Service's pods.
 ///
 /// # Errors
-/// 400 for a wrong name or port, 404 without such an object, 503 if no pod is there to answer.
+/// 400 for an invalid name or port, 404 if the object does not exist, 503 if the Service has no pod available.
 pub fn destination(state: &State, key: &Key, chance: u16) -> Result<Destination, Status> {
     let bad = |why: String| Status::failure(Reason::BadRequest, why);
     let (is_tls, name, wanted) = match Vec::from_iter(key.name.split(':'))[..] {
@@ -54,12 +54,12 @@ pub fn destination(state: &State, key: &Key, chance: u16) -> Result<Destination,
         _ => (object, port),
     };
     let value = pod.to_value();
-    // The other ports are those of the node's own programs.
+    // With the host network, undeclared ports may belong to the node's own processes.
     if flag(&value, "/spec/hostNetwork")
         && !ports(&value).iter().any(|(_, declared)| *declared == port)
     {
         return Err(bad(format!(
-            "a pod with hostNetwork must declare port {port} to be reached there"
+            "a pod with hostNetwork is only reachable on declared ports, and it does not declare port {port}"
         )));
     }
     let node = pod.pod().and_then(|view| view.node.clone());
@@ -114,7 +114,7 @@ fn endpoint<'a>(
             let mut all = state.list(Kind::Pod, Some(&service.namespace));
             Some((all.find(|pod| pod.meta().uid == *uid)?, *port))
         });
-    chosen.ok_or_else(|| format!("no endpoint of service {:?} is a pod", service.name))
+    chosen.ok_or_else(|| format!("service {:?} has no endpoint that is a pod", service.name))
 }
 
 #[cfg(test)]

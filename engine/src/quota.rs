@@ -1,10 +1,10 @@
-//! ResourceQuotas: whether a namespace has room for an object.
+//! ResourceQuotas: decides whether an object fits its namespace's quotas.
 //!
-//! Usage is counted in the state; a quota's status is only a report. A write that uses a quota up and a
-//! write to that quota are one group, so of two that were decided on one state, one conflicts.
+//! Usage is counted from the state; a quota's status is informational only. A write that consumes quota is grouped
+//! atomically with a write to that quota, so two writes decided on the same state conflict instead of both succeeding.
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 #[cfg(test)]
@@ -19,10 +19,11 @@ use skiff_api::{Kind, Object, Revision, Status, json::entries, quantity};
 pub(crate) use self::usage::{Measure, SCOPES};
 use crate::{Draft, Expect, State, Write, defects};
 
-/// The annotation of a quota with the revision on which its last use was decided. It makes each use a change.
+/// Annotation with the revision at which a quota was last charged. It ensures that every charge changes the quota
+/// object.
 const CHARGED: &str = "skiff.io/charged-at";
 
-/// One entry of `spec.hard`. Amounts are in thousandths for CPU, else in units.
+/// One entry of `spec.hard` with its usage. CPU is in millicores, everything else in whole units.
 struct Limit {
     name: String,
     measure: Measure,
@@ -46,7 +47,7 @@ impl Limit {
     }
 }
 
-/// One quota with what is used of it.
+/// A ResourceQuota with its current usage.
 pub(crate) struct Quota {
     object: Object,
     spec: Value,
@@ -77,7 +78,7 @@ impl Quota {
         }
     }
 
-    /// Sums up the objects that `counts` chooses.
+    /// Computes the quota's usage from the objects for which `counts` returns true.
     pub(crate) fn read(state: &State, object: &Object, counts: &dyn Fn(&Object) -> bool) -> Self {
         let mut quota = Self::unused(object);
         let kinds: Vec<Kind> = state.kinds().filter(|kind| quota.concerns(*kind)).collect();
@@ -94,7 +95,7 @@ impl Quota {
         self.limits.iter().any(|limit| limit.measure.concerns(kind))
     }
 
-    /// What an object takes of each limit.
+    /// How much of each limit an object uses.
     fn demand(&self, object: &Object) -> Vec<i64> {
         let is_measured = matches!(
             object.kind(),
@@ -124,7 +125,7 @@ impl Quota {
         }
     }
 
-    /// What a change adds to each limit, or Kubernetes' words for why it may not.
+    /// How much a change adds to each limit, or the rejection message in Kubernetes' wording.
     fn growth(&self, old: Option<&Object>, new: &Object) -> Result<Vec<i64>, String> {
         let name = &self.object.key().name;
         if old.is_none() && new.kind() == Kind::Pod {
@@ -170,7 +171,7 @@ impl Quota {
         ))
     }
 
-    /// The quota with its status.
+    /// A draft of the quota with its status updated.
     pub(crate) fn report(&self) -> Draft {
         let used: Map<_, _> = self
             .limits
@@ -186,14 +187,14 @@ impl Quota {
     }
 }
 
-/// The quotas of a namespace, less what was taken so far.
+/// The quotas of a namespace, including the usage reserved so far.
 pub struct Quotas {
     all: Vec<Quota>,
     revision: Revision,
 }
 
 impl Quotas {
-    /// Whether a quota of a namespace limits objects of a kind.
+    /// Whether any quota in the namespace applies to this kind.
     #[must_use]
     pub fn limit(state: &State, namespace: &str, kind: Kind) -> bool {
         state
@@ -201,13 +202,13 @@ impl Quotas {
             .any(|quota| Quota::unused(quota).concerns(kind))
     }
 
-    /// Counts what is used in a namespace.
+    /// Reads a namespace's quotas and computes their usage.
     #[must_use]
     pub fn read(state: &State, namespace: &str) -> Self {
         Self::counting(state, namespace, |_| true)
     }
 
-    /// The quotas as if there were only the objects that `counts` chooses.
+    /// Like [`Self::read`], but counts only the objects for which `counts` returns true.
     pub(crate) fn counting(
         state: &State,
         namespace: &str,
@@ -222,10 +223,10 @@ impl Quotas {
         }
     }
 
-    /// Takes what a new or changed object needs.
+    /// Reserves quota for a new or changed object.
     ///
     /// # Errors
-    /// Which quota has no room; nothing is taken then.
+    /// A message naming the quota that rejects it; nothing is reserved in that case.
     pub fn take(&mut self, old: Option<&Object>, new: &Object) -> Result<(), String> {
         let growths: Result<Vec<_>, _> = self
             .all
@@ -239,7 +240,7 @@ impl Quotas {
         Ok(())
     }
 
-    /// Groups the write of all that was taken with a write to each quota that it uses.
+    /// Groups `write` atomically with an update of each quota in which usage was reserved.
     #[must_use]
     pub fn charge(self, write: Write) -> Write {
         let entries = self
@@ -255,10 +256,11 @@ impl Quotas {
     }
 }
 
-/// Charges what a plan creates in a namespace. Its writes become one group if that uses a quota.
+/// Charges the objects that a controller creates to the namespace's quotas. If a quota applies, the writes become one
+/// atomic group.
 ///
 /// # Errors
-/// 403 if a quota has no room.
+/// 403 if a quota would be exceeded.
 pub fn charge(
     state: &State,
     namespace: &str,
@@ -290,7 +292,7 @@ pub fn charge(
     let Some(quotas) = quotas else {
         return Ok(writes);
     };
-    // A second write of one key would conflict, and the group with it.
+    // Keep only the first write per key: a second one would conflict and fail the whole group.
     let mut seen = BTreeSet::new();
     writes.retain(|write| seen.insert(write.key().clone()));
     Ok(writes

@@ -1,5 +1,5 @@
-//! Role-based access control, as <https://kubernetes.io/docs/reference/access-authn-authz/rbac/> describes it.
-//! The state keeps a [`Policy`] beside its roles and bindings, so a decision parses and allocates nothing.
+//! Role-based access control, as described in <https://kubernetes.io/docs/reference/access-authn-authz/rbac/>. The
+//! state maintains a [`Policy`] index of its roles and bindings, so a decision needs no parsing or allocation.
 
 mod built_in;
 mod escalation;
@@ -23,7 +23,7 @@ use crate::service_account;
 /// The API group of roles and bindings.
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Whose rights are asked for.
+/// The identity whose permissions are checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     /// The user's name.
@@ -32,22 +32,22 @@ pub struct Subject<'a> {
     pub groups: &'a [String],
 }
 
-/// The rules of all roles, and to whom they are granted.
+/// An index of all roles' rules and of the subjects that they are bound to.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     roles: OrdMap<Key, Arc<[Rule]>>,
-    /// By namespace. The empty name stands for the whole cluster.
+    /// Grants by namespace. The empty key holds the cluster-wide grants.
     grants: OrdMap<Arc<str>, Grants>,
 }
 
-/// The grants of one namespace, by the name of their subject.
+/// The grants of one namespace, by subject name.
 #[derive(Clone, Debug, Default)]
 struct Grants {
     users: OrdMap<Arc<str>, Arc<Vec<Grant>>>,
     groups: OrdMap<Arc<str>, Arc<Vec<Grant>>>,
 }
 
-/// A binding and the role that it names.
+/// A binding and the role that it refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The RoleBinding or ClusterRoleBinding.
@@ -57,20 +57,20 @@ pub struct Grant {
 }
 
 impl Policy {
-    /// The grant that allows an action in a namespace, or in the whole cluster for the empty name.
+    /// The first grant that allows the action in `namespace` (empty for cluster scope), if any.
     #[must_use]
     pub fn allows(&self, who: Subject<'_>, namespace: &str, action: &Action<'_>) -> Option<&Grant> {
         self.grants(who, namespace)
             .find(|grant| self.rules_of(grant).any(|rule| rule.allows(action)))
     }
 
-    /// Every rule that somebody holds in a namespace.
+    /// All rules that apply to a subject in a namespace.
     pub fn rules(&self, who: Subject<'_>, namespace: &str) -> impl Iterator<Item = &Rule> {
         self.grants(who, namespace)
             .flat_map(|grant| self.rules_of(grant))
     }
 
-    /// Kubernetes' words for the first role that somebody is bound to and that does not exist.
+    /// An error message, in Kubernetes' wording, for the first of the subject's bound roles that does not exist.
     #[must_use]
     pub fn missing_role(&self, who: Subject<'_>, namespace: &str) -> Option<String> {
         let mut roles = self.grants(who, namespace).map(|grant| &grant.role);
@@ -106,7 +106,7 @@ impl Policy {
             .flat_map(|rules| rules.iter())
     }
 
-    /// Whether objects of a kind are part of the policy.
+    /// Whether the kind is a role or a binding.
     #[must_use]
     pub const fn has(kind: Kind) -> bool {
         is_role(kind) || matches!(kind, Kind::RoleBinding | Kind::ClusterRoleBinding)
@@ -126,7 +126,7 @@ impl Policy {
         }
     }
 
-    /// Takes a role or a binding out.
+    /// Removes a role or a binding.
     pub(crate) fn remove(&mut self, object: &Object) {
         if is_role(object.kind()) {
             self.roles.remove(object.key());
@@ -137,7 +137,7 @@ impl Policy {
         }
     }
 
-    /// Changes the grants of each subject of a binding.
+    /// Applies `change` to the grant list of each of a binding's subjects.
     fn change_grants(&mut self, binding: &Object, change: fn(&mut Vec<Grant>, &Grant)) {
         let (value, namespace) = (binding.to_value(), &binding.key().namespace);
         let grant = Grant {
@@ -176,7 +176,7 @@ const fn is_role(kind: Kind) -> bool {
     matches!(kind, Kind::Role | Kind::ClusterRole)
 }
 
-/// The role that a binding in a namespace names.
+/// The key of the role that a binding refers to.
 fn role_of(binding: &Value, namespace: &str) -> Key {
     let kind = match text(binding, "/roleRef/kind") {
         "ClusterRole" => Kind::ClusterRole,

@@ -1,11 +1,11 @@
-//! Which ConfigMaps and Secrets a pod's containers read: at the places of its spec that have that
-//! meaning, and nowhere else.
+//! Finds the ConfigMaps and Secrets that a pod references. Only the spec fields defined as such references are
+//! considered.
 
 use serde_json::Value;
 use skiff_api::{Kind, json};
 
-/// The pointers of all fields of a pod or a template that name a ConfigMap or a Secret. Logins for images
-/// are not among them.
+/// JSON pointers to all fields of a pod or template that reference a ConfigMap or a Secret, excluding
+/// `imagePullSecrets`.
 pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     let each =
         |list: String| (0..json::len(pod, &list)).map(move |place| format!("{list}/{place}"));
@@ -40,7 +40,7 @@ pub(crate) fn config_references(pod: &Value) -> Vec<(Kind, String)> {
     found
 }
 
-/// Whether a pod's spec names a ConfigMap or a Secret, for its containers or for its images.
+/// Whether a pod's spec references this ConfigMap or Secret, including as an image pull secret.
 #[must_use]
 pub fn names_config(pod: &Value, kind: Kind, name: &str) -> bool {
     let mut logins = json::items(pod, "/spec/imagePullSecrets").iter();

@@ -1,13 +1,12 @@
-//! Decides on which node each waiting pod runs (step 10 of the walk).
+//! The scheduler: assigns pending pods to nodes.
 //!
-//! Filter, score, choose, bind: a whole batch of pods in one command, or for each pod the reasons
-//! why no node fits. Owns `spec.nodeName`, `status.nominatedNodeName` and the condition `PodScheduled`
-//! of pods, the selected node of claims, and the status of PodGroups. Ties are broken by name, so
-//! that each replay agrees.
+//! It filters, scores and binds a whole batch of pods in one command, and reports why for each pod that fits no node.
+//! It owns a pod's `spec.nodeName`, `status.nominatedNodeName` and `PodScheduled` condition, a claim's selected node,
+//! and a PodGroup's status. Ties are broken by name, so results are deterministic.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON, where a missing field reads as null, and of tables with a row for each node or domain"
+    reason = "indexes JSON, where a missing field reads as null, and tables with a row for each node or domain"
 )]
 
 mod affinity;
@@ -60,10 +59,10 @@ pub const KINDS: [Kind; 8] = [
     Kind::PodDisruptionBudget,
 ];
 
-/// What each node of a cluster says to a pod, in the order of their names.
+/// For each node, in name order, whether the pod fits there and if not, why.
 ///
 /// # Errors
-/// What the pod waits for, if one of its claims keeps it off all nodes.
+/// The reason why one of the pod's claims blocks it on all nodes.
 pub fn explain(state: &State, pod: &Object) -> Result<Vec<Verdict>, String> {
     let (cluster, demand) = (Cluster::read(state), Demand::read(pod));
     let filter = Filter::new(&cluster, &mut Snapshot::new(state), &demand, When::Now)?;

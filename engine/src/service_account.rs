@@ -1,5 +1,6 @@
-//! ServiceAccounts as users, and what a new pod gets of its account. Pull secrets and a refused token are copied
-//! to the pod's spec, since a node gets only what the specs of its pods ask for.
+//! ServiceAccounts: their user names, the CA bundle for pods, and the settings that a new pod inherits. Pull secrets
+//! and a disabled token automount are copied into the pod's spec, because a node can only read what its pods' specs
+//! reference.
 
 use serde_json::{Value, json};
 use skiff_api::identity::ROOT_CA;
@@ -9,13 +10,14 @@ use skiff_api::{Key, Kind, Object};
 use crate::admit::{entry, fill};
 use crate::{Draft, Stamper, State, Write};
 
-/// The account of pods that name none. Every namespace has it, or is about to get it.
+/// The account of pods that do not specify one. It exists in every namespace, or soon will.
 pub(crate) const DEFAULT: &str = "default";
 
-/// What the user names of accounts begin with.
+/// Prefix of a ServiceAccount's user name.
 pub const USER_PREFIX: &str = "system:serviceaccount:";
 const AUTOMOUNT: &str = "automountServiceAccountToken";
-/// The ConfigMap of `kube-system` from which namespaces get the cluster's CAs. Only administrators can change it.
+/// The ConfigMap in `kube-system` from which the cluster's CA bundle is copied to each namespace. Only administrators
+/// can change it.
 pub(crate) const TRUST: &str = "skiff-trust";
 
 /// The user name of an account.
@@ -24,12 +26,12 @@ pub fn user(namespace: &str, name: &str) -> String {
     format!("{USER_PREFIX}{namespace}:{name}")
 }
 
-/// The write that makes these CAs, in PEM, the ones that pods trust.
+/// The write that publishes this PEM bundle as the CAs that pods trust; `None` if it is unchanged.
 pub fn publish_trust(state: &State, bundle: &str, stamper: &mut Stamper) -> Option<Write> {
     keep_bundle(state, "kube-system", TRUST, bundle, stamper)
 }
 
-/// The write that gives a namespace the published CAs.
+/// The write that copies the published CA bundle into a namespace; `None` if there is nothing to change.
 pub(crate) fn copy_trust(state: &State, namespace: &str, stamper: &mut Stamper) -> Option<Write> {
     let source = state
         .get(&Key::new(Kind::ConfigMap, "kube-system", TRUST))?
@@ -60,7 +62,7 @@ fn keep_bundle(
     draft.with("data", json!({"ca.crt": bundle})).write()
 }
 
-/// Why a pod cannot be created: it names an account that does not exist. `pod` may be a template.
+/// Why a pod or template is rejected: its ServiceAccount does not exist.
 pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<String> {
     let name = name(pod);
     (name != DEFAULT && find(state, namespace, name).is_none()).then(|| {
@@ -70,7 +72,7 @@ pub(crate) fn refusal(state: &State, namespace: &str, pod: &Value) -> Option<Str
     })
 }
 
-/// Gives a new pod the settings of its account, where it has none of its own.
+/// Copies the ServiceAccount's settings into a new pod, unless the pod sets its own.
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     let Some(account) = find(state, namespace, name(pod)) else {
         return;
@@ -92,7 +94,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     }
 }
 
-/// The account that a pod runs as.
+/// The name of the ServiceAccount that a pod runs as.
 #[must_use]
 pub fn name(pod: &Value) -> &str {
     let name = pod.pointer("/spec/serviceAccountName");

@@ -1,15 +1,15 @@
-//! Fields that hold a count of pods or a percentage of them, as `maxUnavailable` does.
+//! Resolves fields that hold a pod count or a percentage, such as `maxUnavailable`.
 
 use serde_json::Value;
 
-/// Where a part of a pod goes.
+/// How a fractional pod count is rounded.
 #[derive(Clone, Copy)]
 pub(crate) enum Round {
     Up,
     Down,
 }
 
-/// A count, or a percentage of `whole`; 25 % if nothing is said.
+/// Resolves a count, or a percentage of `whole`. A missing value counts as 25%.
 pub(crate) fn scaled(amount: &Value, whole: i64, round: Round) -> i64 {
     if let Some(count) = amount.as_i64() {
         return count.max(0);

@@ -1,9 +1,9 @@
-//! Names and uids for the objects that a plan makes, drawn from a seed that the proposer gives:
-//! the same seed draws the same names, so a replay of a plan agrees with itself.
+//! Generates name suffixes and UIDs for new objects from a seed supplied by the proposer. The same seed gives the same
+//! values, so controllers are deterministic.
 
 use skiff_api::{Millis, Uid};
 
-/// Time and chance, as arguments.
+/// The current time and a seeded random number generator, passed as an argument to keep callers deterministic.
 #[derive(Clone, Debug)]
 pub struct Stamper {
     at: Millis,
@@ -17,7 +17,7 @@ const ALPHABET: [char; 27] = [
 ];
 
 impl Stamper {
-    /// Stamps with this time, drawing from this seed.
+    /// Creates a stamper with this time and seed.
     #[must_use]
     pub const fn new(at: Millis, seed: u64) -> Self {
         Self { at, seed }
@@ -45,7 +45,7 @@ impl Stamper {
         Uid::from(text.as_str())
     }
 
-    /// Five letters for `generateName`.
+    /// A five-character suffix for `generateName`.
     pub fn suffix(&mut self) -> String {
         letters(self.draw(), 5)
     }
@@ -60,11 +60,11 @@ impl Stamper {
     }
 }
 
-/// The FNV-1a hash of some texts: the same on every server and in every version.
+/// The FNV-1a hash of a sequence of byte strings. Stable across servers and versions.
 pub(crate) fn digest<'a>(texts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325;
     for text in texts {
-        // The end of each text counts too: "ab", "c" is not "a", "bc".
+        // Hash a terminator after each string, so that ("ab", "c") differs from ("a", "bc").
         for byte in text.iter().copied().map(u64::from).chain([0x100]) {
             hash = (hash ^ byte).wrapping_mul(0x0100_0000_01b3);
         }
@@ -72,7 +72,7 @@ pub(crate) fn digest<'a>(texts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     hash
 }
 
-/// A number as letters that are safe in names.
+/// Encodes a number as `count` characters that are safe in object names.
 pub(crate) fn letters(mut number: u64, count: usize) -> String {
     let base = ALPHABET.len() as u64;
     (0..count)

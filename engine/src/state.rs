@@ -1,7 +1,7 @@
-//! The replicated state: all objects, and the indexes that the loops ask.
+//! The replicated state: all objects, and the indexes that controllers query.
 //!
-//! Maps are persistent, so a clone is a consistent snapshot in constant time. Only `apply`
-//! changes a state; everybody else reads clones.
+//! The maps are persistent, so a clone is a consistent snapshot in constant time. Only `apply` changes a state; all
+//! other code reads clones.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use crate::rbac::Policy;
 pub struct State {
     revision: Revision,
     objects: OrdMap<Key, Object>,
-    /// Dependents by their owners' uids; those that nobody controls also under the empty one.
+    /// Dependents by owner UID. Adoptable objects without a controller are also listed under the empty UID.
     owned: OrdSet<(Uid, Key)>,
-    /// Pods by the node that they are bound to; unbound ones under the empty name.
+    /// Pods by node name. Unbound pods are listed under the empty name.
     placed: OrdSet<(Arc<str>, Key)>,
-    /// The configurations of admission webhooks: every write asks for them.
+    /// The admission webhook configurations, indexed because every write looks them up.
     webhooks: OrdSet<Key>,
-    /// The pods that run under a lease.
+    /// The pods that run under a fencing lease.
     fenced: OrdSet<Key>,
     policy: Arc<Policy>,
 }
 
 impl State {
-    /// Rebuilds a state from what a checkpoint holds.
+    /// Rebuilds a state from a checkpoint's revision and objects.
     #[must_use]
     pub fn restore(revision: Revision, objects: impl IntoIterator<Item = Object>) -> Self {
         let mut state = Self {
@@ -48,30 +48,30 @@ impl State {
         self.revision
     }
 
-    /// One object.
+    /// Looks up an object by key.
     #[must_use]
     pub fn get(&self, key: &Key) -> Option<&Object> {
         self.objects.get(key)
     }
 
-    /// How many objects there are, of all kinds.
+    /// The total number of objects.
     #[must_use]
     pub fn len(&self) -> usize {
         self.objects.len()
     }
 
-    /// Whether there is no object at all.
+    /// Whether the state has no objects.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.objects.is_empty()
     }
 
-    /// Every object, in the order of keys.
+    /// All objects, in key order.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
         self.objects.values()
     }
 
-    /// Every object behind a key, or all of them, in the order of keys.
+    /// All objects after the key `after` (with `None`, from the start), in key order.
     pub fn objects_after(&self, after: Option<&Key>) -> impl Iterator<Item = &Object> {
         let first = after.map_or(Bound::Unbounded, |key| Bound::Excluded(key.clone()));
         self.objects
@@ -79,7 +79,7 @@ impl State {
             .map(|(_, object)| object)
     }
 
-    /// The objects of a kind, in one namespace or in all, in the order of keys.
+    /// The objects of a kind, in one namespace or in all, in key order.
     pub fn list(&self, kind: Kind, namespace: Option<&str>) -> impl Iterator<Item = &Object> {
         let first = Key {
             kind,
@@ -89,7 +89,7 @@ impl State {
         self.list_from(Bound::Included(first), kind, namespace)
     }
 
-    /// Like [`State::list`], from behind the given key on: for the pages of a list.
+    /// Like [`State::list`], but starts after the given key. Used for pagination.
     pub fn list_after(
         &self,
         after: &Key,
@@ -113,7 +113,7 @@ impl State {
             .map(|(_, object)| object)
     }
 
-    /// The objects that name this uid among their owners.
+    /// The objects that have an owner reference to this UID.
     pub fn owned_by(&self, owner: &Uid) -> impl Iterator<Item = &Object> {
         let first = (owner.clone(), Key::least());
         let owner = owner.clone();
@@ -123,7 +123,7 @@ impl State {
             .filter_map(|(_, key)| self.objects.get(key))
     }
 
-    /// The objects of a kind in a namespace that no owner controls: those that may be adopted.
+    /// The objects of a kind in a namespace that have no controller and can therefore be adopted.
     pub fn uncontrolled(&self, kind: Kind, namespace: &str) -> impl Iterator<Item = &Object> {
         let first = Key::new(kind, namespace, "");
         let namespace: Arc<str> = namespace.into();
@@ -135,7 +135,7 @@ impl State {
             .filter_map(|(_, key)| self.objects.get(key))
     }
 
-    /// The pods bound to a node; those bound to none for the empty name.
+    /// The pods bound to a node. The empty name returns the unbound pods.
     pub fn pods_on(&self, node: &str) -> impl Iterator<Item = &Object> {
         let node: Arc<str> = node.into();
         let first = (node.clone(), Key::least());
@@ -145,29 +145,29 @@ impl State {
             .filter_map(|(_, key)| self.objects.get(key))
     }
 
-    /// The pods that run under a lease.
+    /// The pods that run under a fencing lease.
     pub fn fenced_pods(&self) -> impl Iterator<Item = &Object> {
         self.fenced.iter().filter_map(|key| self.objects.get(key))
     }
 
-    /// The configurations of admission webhooks: mutating ones first, then by name.
+    /// The admission webhook configurations: mutating ones first, then by name.
     pub(crate) fn webhook_configurations(&self) -> impl Iterator<Item = &Object> {
         self.webhooks.iter().filter_map(|key| self.objects.get(key))
     }
 
-    /// What the roles and bindings allow.
+    /// The RBAC policy built from all roles and bindings.
     #[must_use]
     pub fn policy(&self) -> &Policy {
         &self.policy
     }
 
-    /// Takes the next revision; `apply` calls it once for each successful write.
+    /// Increments the revision. `apply` calls this once for each write that changes an object.
     pub(crate) fn advance(&mut self) -> Revision {
         self.revision = self.revision.next();
         self.revision
     }
 
-    /// Puts an object in and returns the one it replaces.
+    /// Inserts and indexes an object, and returns the one that it replaces.
     pub(crate) fn insert(&mut self, object: Object) -> Option<Object> {
         let was = self.objects.insert(object.key().clone(), object.clone());
         if let Some(was) = &was {
@@ -191,7 +191,7 @@ impl State {
         was
     }
 
-    /// Takes an object out.
+    /// Removes an object and its index entries.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<Object> {
         let was = self.objects.remove(key)?;
         self.unindex(&was);
@@ -215,7 +215,7 @@ impl State {
     }
 }
 
-/// The uids under which an object is indexed. Only pods, ReplicaSets and ControllerRevisions are ever adopted.
+/// The UIDs under which an object is indexed in `owned`. Only pods, ReplicaSets and ControllerRevisions can be adopted.
 fn owners(object: &Object) -> Vec<Uid> {
     let meta = object.meta();
     let adoptable = matches!(

@@ -1,4 +1,4 @@
-//! The figures that agents have sent. A pod's figures are looked up on its own node only.
+//! Resource usage reported by agents. A pod's usage is only ever read from its own node's report.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use skiff_api::usage::{NodeUsage, Usage};
 
 use crate::admit::names;
 
-/// The figures of the nodes that have answered.
+/// The latest usage reports, by node name.
 #[derive(Clone, Debug, Default)]
 pub struct Measured(BTreeMap<Arc<str>, NodeUsage>);
 
 impl Measured {
-    /// Takes a node's answer. Names that no container can have are dropped: they would reach terminals.
+    /// Stores a node's report. Drops invalid container names, which would otherwise be printed to users' terminals.
     pub fn insert(&mut self, node: Arc<str>, mut usage: NodeUsage) {
         for containers in usage.pods.values_mut() {
             containers.retain(|name, _| names::dns_label(name).is_empty());
@@ -22,14 +22,14 @@ impl Measured {
         self.0.insert(node, usage);
     }
 
-    /// What a node uses, and the time that the rate covers.
+    /// A node's usage, and the measurement window.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<(Usage, Duration)> {
         let usage = self.0.get(name)?;
         Some((usage.node?, window(usage)))
     }
 
-    /// What the containers of a pod use, and the time that the rates cover.
+    /// The usage of each of a pod's containers, and the measurement window.
     #[must_use]
     pub fn pod(&self, pod: &Object) -> Option<(&BTreeMap<String, Usage>, Duration)> {
         let usage = self.0.get(pod.pod()?.node.as_ref()?)?;

@@ -1,8 +1,8 @@
-//! What admission, plans and the leader ask about claims, volumes and classes.
+//! Helpers for claims, volumes and StorageClasses, shared by admission, controllers and the leader.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "JSON indexing: a missing field reads as null and is created on write"
 )]
 
 pub mod chores;
@@ -19,19 +19,19 @@ use crate::admit::{entry, fill};
 use crate::plan::mentions;
 use crate::{Draft, Stamper, State, Write};
 
-/// The provisioner of managed volumes: directories below an agent's data directory.
+/// The provisioner of managed volumes, which are directories under an agent's data directory.
 pub(crate) const LOCAL: &str = "skiff.io/local";
 /// The finalizer that keeps a claim while pods use it.
 pub(crate) const CLAIM_PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// The finalizer that keeps a volume while it is bound, and until its data is removed.
 pub(crate) const VOLUME_PROTECTION: &str = "kubernetes.io/pv-protection";
-/// Annotation of a claim: the node of its first pod.
+/// Claim annotation with the node chosen for the claim's first pod.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
-/// Annotation of a claim that named its class before there was a field for it.
+/// The legacy claim annotation that preceded `spec.storageClassName`.
 const OLD_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
 
-/// The class `local`, for a cluster that has no class.
+/// The write that creates the default StorageClass `local`, if the cluster has no StorageClass.
 pub fn first_class(state: &State, stamper: &mut Stamper) -> Option<Write> {
     state
         .list(Kind::StorageClass, None)
@@ -52,7 +52,7 @@ pub(crate) fn is_default(class: &Value) -> bool {
     annotation(class, DEFAULT_CLASS) == "true"
 }
 
-/// Gives a claim its finalizer, and the newest default class if it names neither a class nor a volume.
+/// Adds a new claim's finalizer. If it specifies neither a class nor a volume, assigns the newest default class.
 pub(crate) fn complete_claim(state: &State, claim: &mut Value) {
     protect(claim, CLAIM_PROTECTION);
     fill(entry(claim, "spec"), "volumeMode", "Filesystem");
@@ -95,7 +95,7 @@ pub fn bound_volume<'a>(state: &'a State, claim: &Value) -> Option<&'a Object> {
     volume::are_bound(claim, &found.to_value()).then_some(found)
 }
 
-/// The claim whose uid a volume names.
+/// The claim that a volume's `claimRef` refers to, if its UID matches.
 pub(crate) fn holder<'a>(state: &'a State, volume: &Value) -> Option<&'a Object> {
     let claim = state.get(&volume::claim_ref(volume)?)?;
     (volume["spec"]["claimRef"]["uid"] == claim.meta().uid.as_str()).then_some(claim)
@@ -107,10 +107,10 @@ pub fn place(volume: &Value) -> Option<(&str, &str)> {
     volume::node(volume).zip(volume::directory(volume))
 }
 
-/// The claims that a pod names.
+/// The keys of the claims that a pod uses.
 #[must_use]
 pub fn claims_of(pod: &Object) -> Vec<Key> {
-    // Both `persistentVolumeClaim` and `volumeClaimTemplate`.
+    // Cheap pre-check that matches both `persistentVolumeClaim` and `volumeClaimTemplate`.
     if !mentions(pod, "olumeClaim") {
         return Vec::new();
     }
@@ -123,7 +123,7 @@ pub fn claims_of(pod: &Object) -> Vec<Key> {
         .collect()
 }
 
-/// The pods that name a claim and have a node, each with its node.
+/// The scheduled pods that use a claim, each with its node.
 pub(crate) fn users<'a>(
     state: &'a State,
     claim: &'a Key,
@@ -136,13 +136,14 @@ pub(crate) fn users<'a>(
     pods.filter_map(|pod| Some((pod, pod.pod()?.node.as_deref()?)))
         .filter(|(pod, _)| claim.name.starts_with(&*pod.key().name) || mentions(pod, &claim.name))
         .filter(|(pod, _)| claims_of(pod).contains(claim))
-        // The successor of a pod must not hold the ephemeral claim that it waits to get anew.
+        // A replacement pod with the same name does not count as a user of its predecessor's ephemeral claim, which
+        // must be deleted first.
         .filter(move |(pod, _)| {
             owner.is_none_or(|owner| *owner.name != *pod.key().name || owner.uid == pod.meta().uid)
         })
 }
 
-/// The users of a claim that have not ended.
+/// The non-terminal pods that use a claim.
 pub(crate) fn active_users<'a>(
     state: &'a State,
     claim: &'a Key,
@@ -160,7 +161,7 @@ pub(crate) fn is_ready(state: &State, node: &str) -> bool {
         .is_some_and(|node| node.ready)
 }
 
-/// Whether a node has failed. One whose agent or Docker only restarts is not ready either, but its pods keep running.
+/// Whether a node has failed. Not being ready is not enough: while its agent or Docker restarts, its pods keep running.
 pub(crate) fn has_failed(node: &NodeView) -> bool {
     let mut taints = node.taints.iter();
     !node.ready
@@ -176,7 +177,8 @@ pub(crate) fn is_lost(state: &State, node: &str) -> bool {
         .is_none_or(has_failed)
 }
 
-/// A node for a volume that no pod has chosen one for: ready, with the fewest taints and then the fewest pods.
+/// Picks a node for a volume that no pod has selected one for: ready and schedulable, with the fewest taints and then
+/// the fewest pods.
 pub(crate) fn any_node(state: &State) -> Option<&str> {
     let nodes = state
         .list(Kind::Node, None)
@@ -186,7 +188,7 @@ pub(crate) fn any_node(state: &State) -> Option<&str> {
         .map(|(name, _)| name)
 }
 
-/// A new volume that fits a claim, still without a source.
+/// Drafts a volume that matches a claim. The caller adds the source.
 pub(crate) fn draft_for(
     claim: &Value,
     name: &str,
@@ -201,7 +203,7 @@ pub(crate) fn draft_for(
         "volumeMode": "Filesystem",
     });
     if let Some(node) = node {
-        // Not by the host name's label: a node writes that itself.
+        // Match the node by name, not by the hostname label, which a node can set itself.
         let rule = json!({"key": "metadata.name", "operator": "In", "values": [node]});
         spec["nodeAffinity"] =
             json!({"required": {"nodeSelectorTerms": [{"matchFields": [rule]}]}});
@@ -216,7 +218,7 @@ pub(crate) fn local_source(directory: &str) -> Value {
     json!({"path": format!("{FOLDER}/{directory}")})
 }
 
-/// Makes a claim and a volume name each other. The caller writes both in one group.
+/// Binds a claim and a volume to each other. The caller must write both in one atomic group.
 pub(crate) fn bind(claim: &mut Value, volume: &mut Value) {
     let meta = &claim["metadata"];
     volume["spec"]["claimRef"] = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",

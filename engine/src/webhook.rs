@@ -1,5 +1,6 @@
-//! Admission webhooks: which ones a write concerns, what they are asked, what their answers mean, and where they run.
-//! Follows Kubernetes' "Dynamic Admission Control". Never calls one: `control-plane/src/webhooks.rs` does.
+//! Admission webhooks: matches them to a write, builds their requests, interprets their responses and locates their
+//! backends. Follows Kubernetes' "Dynamic Admission Control". This module never calls a webhook; the control plane
+//! does.
 
 mod backends;
 mod verdict;
@@ -13,9 +14,12 @@ use crate::State;
 pub use backends::{Backend, backends};
 pub use verdict::Verdict;
 
-/// What a write does to an object.
+/// The operation of an admission request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(
+    missing_docs,
+    reason = "the variants are Kubernetes' admission operations"
+)]
 pub enum Operation {
     Create,
     Update,
@@ -24,7 +28,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Its name in rules and reviews, and the kind of its options.
+    /// The operation's name in rules and reviews, and the kind of its options object.
     const fn words(self) -> (&'static str, Option<&'static str>) {
         match self {
             Self::Create => ("CREATE", Some("CreateOptions")),
@@ -35,44 +39,45 @@ impl Operation {
     }
 }
 
-/// A write, without its objects. Those are in the [`Resource::internal`] version, and null where there is none.
+/// Describes a write for webhook matching. The old and new objects are passed separately, in the [`Resource::internal`]
+/// version, or as null if absent.
 #[derive(Clone, Copy, Debug)]
 pub struct Attempt<'a> {
-    /// What it does.
+    /// The operation.
     pub operation: Operation,
-    /// The resource that the request names.
+    /// The requested resource.
     pub of: &'a Resource,
-    /// The subresource that the request names.
+    /// The requested subresource, if any.
     pub part: Option<Subresource>,
     /// The object's namespace; empty for cluster-scoped kinds.
     pub namespace: &'a str,
-    /// The object's name; empty if only the object has it.
+    /// The object's name; empty if it is only in the request body.
     pub name: &'a str,
-    /// The writer's name.
+    /// The requesting user.
     pub user: &'a str,
-    /// The writer's groups.
+    /// The requesting user's groups.
     pub groups: &'a [String],
-    /// Whether nothing will be stored.
+    /// Whether this is a dry run.
     pub dry_run: bool,
 }
 
-/// A webhook whose rules cover a write.
+/// A webhook whose rules match a write.
 #[derive(Clone, Debug)]
 pub struct Match<'a> {
     /// The webhook.
     pub hook: &'a Webhook,
-    /// Whether it may change the object.
+    /// Whether the webhook may change the object.
     pub is_mutating: bool,
-    /// The version in which it is sent objects.
+    /// The API version in which objects are sent to the webhook.
     pub of: Resource,
 }
 
 impl Attempt<'_> {
-    /// The webhooks whose rules cover the write, in the order in which they are called.
+    /// The webhooks whose rules match the write, in call order.
     #[must_use]
     pub fn matches<'s>(&self, state: &'s State) -> Vec<Match<'s>> {
         let mut found = Vec::new();
-        // A webhook that fails must never keep administrators from removing it.
+        // Never call webhooks for webhook configurations, so that administrators can always remove a failing one.
         if self.of.group() == Kind::MutatingWebhookConfiguration.info().group {
             return found;
         }
@@ -99,7 +104,7 @@ impl Attempt<'_> {
         versions.find(|of| hook.covers(self.operation.words().0, of, self.part))
     }
 
-    /// Whether a webhook's selectors take the object, as it was or as it shall be.
+    /// Whether a webhook's namespace and object selectors match the old or the new object.
     #[must_use]
     pub fn is_selected(&self, state: &State, hook: &Webhook, old: &Value, new: &Value) -> bool {
         let labels = |object: &Value| Labels::from_json(Some(json::at(object, "/metadata/labels")));
@@ -116,7 +121,7 @@ impl Attempt<'_> {
         in_namespace && objects.any(|object| hook.objects.matches(&labels(object)))
     }
 
-    /// The `AdmissionReview` that a webhook is sent.
+    /// Builds the `AdmissionReview` to send to a webhook.
     #[must_use]
     pub fn review(&self, to: &Match<'_>, uid: &str, old: &Value, new: &Value) -> Value {
         let kind = |of: &Resource| {
@@ -152,13 +157,13 @@ impl Attempt<'_> {
         json!({"apiVersion": version, "kind": "AdmissionReview", "request": request})
     }
 
-    /// Whether the write brings an object of the resource's own kind, unlike a Scale or an Eviction.
+    /// Whether the request body has the resource's own kind, as opposed to a Scale or an Eviction.
     #[must_use]
     pub fn is_of_own_kind(&self) -> bool {
         self.of.body_kind(self.part) == self.of.body_kind(None)
     }
 
-    /// An object in the version that a webhook is sent.
+    /// Converts an object to the version that the webhook expects.
     fn shown(&self, to: &Match<'_>, object: &Value) -> Value {
         let mut object = object.clone();
         if self.is_of_own_kind() {

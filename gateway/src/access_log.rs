@@ -1,5 +1,5 @@
-//! The access log: one JSON object per line. Written by a thread of its own; when that can't keep
-//! up, lines are lost and counted rather than requests held up.
+//! The access log: one JSON object per line, written by a dedicated thread. Never blocks a request: if the thread falls
+//! behind, lines are dropped and counted.
 
 use std::fs::{File, Metadata};
 use std::io::{self, BufWriter, Write as _};
@@ -15,16 +15,16 @@ use http::header::{self, HeaderValue};
 use http::request::Parts;
 use serde::Serialize;
 
-/// Lines waiting to be written: some hundred milliseconds of a busy gateway.
+/// Capacity of the queue of unwritten lines: a few hundred milliseconds of traffic on a busy gateway.
 const QUEUE: usize = 16 * 1024;
 
-/// The longest text taken over from a request.
+/// Maximum length, in characters, of a value copied from a request.
 const TEXT_MAX: usize = 1024;
 
-/// How often the writer looks whether its file was moved away, as logrotate does.
+/// How often the writer checks whether the file was moved away, for example by logrotate.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// One line.
+/// One line of the access log.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Entry {
@@ -38,7 +38,7 @@ pub(crate) struct Entry {
     request_id: String,
     user_agent: String,
     pub(crate) status: u16,
-    /// Why the gateway answered itself, or the answer broke off.
+    /// Why the gateway generated the response itself, or why the response was aborted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<&'static str>,
     pub(crate) bytes: u64,
@@ -86,7 +86,7 @@ fn text(value: Option<&HeaderValue>) -> String {
     text.map_or_else(String::new, |text| text.chars().take(TEXT_MAX).collect())
 }
 
-/// Takes lines.
+/// Handle that queues entries for the writer thread.
 #[derive(Debug)]
 pub(crate) struct AccessLog {
     queue: SyncSender<Box<Entry>>,
@@ -94,7 +94,7 @@ pub(crate) struct AccessLog {
 }
 
 impl AccessLog {
-    /// Begins to write to a file, at its end; `-` is the standard output.
+    /// Opens `path` for appending and starts the writer thread. The path `-` means standard output.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let to = if path == Path::new("-") {
             Output::Standard(io::stdout())
@@ -117,20 +117,20 @@ impl AccessLog {
         }
     }
 
-    /// Lines that were not written.
+    /// Number of lines dropped because the queue was full.
     pub(crate) fn lost(&self) -> u64 {
         self.lost.load(Ordering::Relaxed)
     }
 }
 
-/// Where lines go.
+/// Destination of the log.
 enum Output {
     Standard(io::Stdout),
     File(PathBuf, File),
 }
 
 impl Output {
-    /// Opens the file anew if another one, or none, is in its place.
+    /// Reopens the path if the file was moved, replaced or deleted.
     fn look(&mut self) -> io::Result<()> {
         let Self::File(path, file) = self else {
             return Ok(());
@@ -164,7 +164,7 @@ fn open(path: &Path) -> io::Result<File> {
     File::options().create(true).append(true).open(path)
 }
 
-/// Writes until the last sender is gone; what is written is flushed whenever nothing waits.
+/// Writes queued entries until all senders are dropped. Flushes after each batch.
 fn write_all(lines: &Receiver<Box<Entry>>, to: Output) {
     let mut to = BufWriter::new(to);
     let mut failing = false;
@@ -185,7 +185,7 @@ fn write_all(lines: &Receiver<Box<Entry>>, to: Output) {
         };
         if looked.elapsed() >= LOOK {
             looked = Instant::now();
-            // Whole lines only are in the buffer, and it is empty whenever nothing waits.
+            // The buffer holds only complete lines, so reopening never splits a line across files.
             if let Err(error) = to.flush().and_then(|()| to.get_mut().look()) {
                 tell(Err(error));
             }
@@ -194,7 +194,7 @@ fn write_all(lines: &Receiver<Box<Entry>>, to: Output) {
             continue;
         };
         tell(write_line(&first, &mut to));
-        // Not for ever, so that also a log that is never idle looks at its file.
+        // Limit the batch, so that the rotation check also runs under constant load.
         for entry in lines.try_iter().take(QUEUE) {
             tell(write_line(&entry, &mut to));
         }

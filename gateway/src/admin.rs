@@ -1,5 +1,5 @@
-//! What a gateway tells of itself: `/metrics` for Prometheus, `/status` as JSON, `/healthz`. Meant
-//! for this host: it has neither TLS nor a password.
+//! The gateway's admin endpoints: `/metrics` for Prometheus, `/status` as JSON, and `/healthz`. Meant for the local
+//! host only: there is no TLS and no authentication.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -23,20 +23,20 @@ use tokio::task::JoinSet;
 use crate::metrics;
 use crate::serve::Shared;
 
-/// Connections at once: a scraper, a person, and some in reserve. Nobody shows here who it is.
+/// Connection limit: enough for a scraper, an operator and some spare. All clients count as unauthenticated.
 const LIMITS: Limits = Limits {
     strangers: 32,
     known: 0,
 };
 
-/// Scrapers come back within a minute, and mostly on the same connection.
+/// The idle timeout outlasts a typical scrape interval of one minute, so scrapers can reuse their connection.
 const PATIENCE: Patience = Patience {
     first: Duration::from_secs(5),
     stranger: Duration::from_secs(90),
     known: Duration::from_secs(90),
 };
 
-/// Answers for as long as it is polled.
+/// Serves the admin endpoints until the future is dropped.
 pub(crate) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
     let door = Door::new(LIMITS);
     let accept = async {
@@ -58,7 +58,7 @@ pub(crate) async fn serve(listener: TcpListener, shared: Arc<Shared>) {
 
 async fn connection(stream: TcpStream, place: Place, shared: Arc<Shared>) {
     let service = service_fn(|request| {
-        // Over at once: whoever does not take the answer is as silent as one who asks nothing.
+        // Mark the request as finished at once, so that a client that does not read the response counts as idle.
         drop(place.begin());
         let answer = answer(&shared, &request);
         async move { Ok::<_, Infallible>(answer) }
@@ -68,7 +68,7 @@ async fn connection(stream: TcpStream, place: Place, shared: Arc<Shared>) {
         .serve_connection(TokioIo::new(stream), service);
     tokio::select! {
         served = served => if let Err(error) = served {
-            tracing::debug!(%error, "an asker is gone");
+            tracing::debug!(%error, "admin connection failed");
         },
         () = place.dismissed() => {}
     }
@@ -84,7 +84,7 @@ fn answer(shared: &Shared, request: &Request<Incoming>) -> Response<Full<Bytes>>
         ),
         "/healthz" => (StatusCode::OK, "text/plain", "ok\n".to_owned()),
         _ => {
-            let text = "There are /metrics, /status and /healthz.\n".to_owned();
+            let text = "Not found. Available paths: /metrics, /status, /healthz.\n".to_owned();
             (StatusCode::NOT_FOUND, "text/plain", text)
         }
     };
@@ -121,7 +121,7 @@ fn metrics(shared: &Shared) -> String {
     text
 }
 
-/// Routes with their counts, and endpoints with their load.
+/// The body of `/status`: request counts per route and open requests per endpoint.
 pub(crate) fn status(shared: &Shared) -> Value {
     let live = shared.live();
     let now = shared.clock.tick();

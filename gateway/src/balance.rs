@@ -1,5 +1,5 @@
-//! Deciding about endpoints: which gets a request, which is left out for a while, what is tried
-//! again, who asks too often. Pure: clock and chance are arguments.
+//! Load-balancing decisions: endpoint selection, ejection, retries and rate limits. Pure: time and randomness are
+//! passed in.
 
 pub mod again;
 pub mod eject;
@@ -9,5 +9,5 @@ pub mod retry;
 #[cfg(test)]
 mod tests;
 
-/// Milliseconds of this process' own clock, which only goes forward.
+/// Milliseconds on the process's monotonic clock.
 pub type Tick = u64;

@@ -1,11 +1,11 @@
-//! This process' own clock: it only goes forward, and costs little to read.
+//! The gateway's monotonic clock, which is cheap to read.
 
 use std::time::Instant;
 
 use crate::balance::Tick;
 use crate::balance::limit::Nanos;
 
-/// Counts from when it was made.
+/// Measures the time since its creation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(Instant);
 
@@ -14,12 +14,12 @@ impl Clock {
         Self(Instant::now())
     }
 
-    /// Milliseconds.
+    /// Milliseconds since the start.
     pub(crate) fn tick(self) -> Tick {
         Tick::try_from(self.0.elapsed().as_millis()).unwrap_or(Tick::MAX)
     }
 
-    /// Nanoseconds; enough for five centuries.
+    /// Nanoseconds since the start. Overflows only after five centuries.
     pub(crate) fn nanos(self) -> Nanos {
         Nanos::try_from(self.0.elapsed().as_nanos()).unwrap_or(Nanos::MAX)
     }

@@ -1,4 +1,4 @@
-//! What a gateway is told at its start.
+//! Startup configuration of a gateway.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -10,9 +10,9 @@ use skiff_api::gateway::Report;
 /// Where a gateway listens: `HTTP_ADDR[,HTTPS_ADDR]`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Listen {
-    /// Without TLS.
+    /// The HTTP address.
     pub http: SocketAddr,
-    /// With TLS, if at all.
+    /// The HTTPS address, if HTTPS is enabled.
     pub https: Option<SocketAddr>,
 }
 
@@ -34,7 +34,8 @@ impl FromStr for Listen {
             return Ok(Self::default());
         }
         let address = |text: &str| {
-            let wrong = |_| format!("{text:?} is not an address; write IP:PORT[,IP:PORT]");
+            let wrong =
+                |_| format!("{text:?} is not a valid listen address; expected IP:PORT[,IP:PORT]");
             text.trim().parse::<SocketAddr>().map_err(wrong)
         };
         match text.split_once(',') {
@@ -50,7 +51,7 @@ impl FromStr for Listen {
     }
 }
 
-/// As it is written.
+/// Formats the addresses in the syntax that `from_str` parses.
 impl std::fmt::Display for Listen {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", self.http)?;
@@ -61,34 +62,34 @@ impl std::fmt::Display for Listen {
     }
 }
 
-/// How a gateway is set up.
+/// The configuration of a gateway.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The node or server that it runs on, for events.
+    /// The name of the node or server that runs the gateway. Used as the source of Events.
     pub name: String,
-    /// Where it listens.
+    /// The addresses on which clients connect.
     pub listen: Listen,
-    /// Where metrics and its state can be read; meant for this host only.
+    /// The address of the metrics and status endpoints. Meant for the local host only.
     pub admin: Option<SocketAddr>,
-    /// The file that requests are written to, `-` for the standard output.
+    /// The access log file, or `-` for standard output.
     pub access_log: Option<PathBuf>,
-    /// Threads; as many as there are processors if absent.
+    /// Number of worker threads. Defaults to the number of CPUs.
     pub workers: Option<usize>,
-    /// Connections of clients at once; see [`CONNECTIONS_MAX`].
+    /// Maximum number of client connections; see [`CONNECTIONS_MAX`].
     pub connections_max: usize,
-    /// How long requests under way may take when it ends.
+    /// How long requests in flight may continue at shutdown.
     pub drain: Duration,
 }
 
-/// Connections of clients at once: more than one host's services answer, and at most some 64 MB
-/// while they are idle.
+/// Default limit on client connections. It is more than the services of one host can serve, and needs about 64 MB if
+/// all connections are idle.
 pub const CONNECTIONS_MAX: usize = 20_000;
 
-/// Requests under way get so long when a gateway ends.
+/// Default time that requests in flight get to finish at shutdown.
 pub const DRAIN: Duration = Duration::from_secs(10);
 
 impl Config {
-    /// The defaults of everything that has one.
+    /// A configuration with default values for all other fields.
     #[must_use]
     pub fn new(name: String, listen: Listen) -> Self {
         Self {
@@ -102,7 +103,7 @@ impl Config {
         }
     }
 
-    /// What the servers are told before anything was counted.
+    /// The initial status report for the servers, with all counters at zero.
     #[must_use]
     pub fn report(&self) -> Report {
         Report::new(&self.name, self.listen.http, self.listen.https)

@@ -1,4 +1,5 @@
-//! Puts a gateway together: doors, workers, and the task that keeps what they serve.
+//! Assembles a gateway: listeners, worker threads, and the task that keeps routes, endpoints and certificates up to
+//! date.
 
 use std::convert::Infallible;
 use std::io;
@@ -25,36 +26,36 @@ use crate::serve::{Front, Shared, Workers, listen, reject};
 use crate::tls::{self, Resolver};
 use crate::{admin, keep::keep, report};
 
-/// Why a gateway does not run.
+/// Why a gateway failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum GatewayError {
-    /// A door cannot be opened.
+    /// A listener cannot be bound.
     #[error("listen for HTTP at {address}")]
     Listen {
-        /// Which.
+        /// The listen address.
         address: SocketAddr,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The access log cannot be written.
+    /// The access log cannot be opened.
     #[error("open the access log {}", path.display())]
     Log {
-        /// Where.
+        /// The path of the log.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// TLS cannot be set up.
     #[error("set up TLS")]
     Tls(#[source] rustls::Error),
-    /// A thread cannot be started.
-    #[error("start a worker")]
+    /// A worker thread cannot be started.
+    #[error("start a worker thread")]
     Worker(#[source] io::Error),
 }
 
-/// A gateway whose doors are open, though nobody is let in yet.
+/// A gateway whose listeners are bound but do not accept connections yet.
 pub struct Gateway {
     config: Config,
     fronts: Vec<Front>,
@@ -65,10 +66,10 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Opens its doors: whatever can fail fails here.
+    /// Binds the listeners, opens the access log and sets up TLS, so that configuration errors surface early.
     ///
     /// # Errors
-    /// [`GatewayError`] for what is taken or not allowed.
+    /// [`GatewayError`], for example if an address is in use or permission is denied.
     pub async fn open(config: Config) -> Result<Self, GatewayError> {
         let door = |address, tls| {
             listen(address, tls).map_err(|source| GatewayError::Listen { address, source })
@@ -103,7 +104,7 @@ impl Gateway {
         })
     }
 
-    /// Where it listens, the admin's address last.
+    /// The bound addresses, with the admin address last.
     #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddr> {
         let fronts = self.fronts.iter().filter_map(|front| front.address().ok());
@@ -114,16 +115,17 @@ impl Gateway {
         fronts.chain(admin).collect()
     }
 
-    /// Answers 503 for as long as it is polled: for a caller that cannot run the gateway yet.
+    /// Responds with 503 until the future is dropped. For a caller that cannot run the gateway yet.
     pub async fn reject(&self) -> Infallible {
         reject(&self.fronts).await
     }
 
-    /// Serves by what the servers say until `stop`, and then until requests under way are over. Their objects are
-    /// published in `shown`. What the caller puts there is served until they have answered.
+    /// Watches the API and serves requests until `stop`, then drains the requests in flight.
+    ///
+    /// The watched objects are published in `shown`. Its initial value is served until a server responds.
     ///
     /// # Errors
-    /// [`GatewayError::Worker`] if no thread can be started.
+    /// [`GatewayError::Worker`] if a worker thread cannot be started.
     pub async fn run(
         self,
         client: Client,
@@ -153,10 +155,10 @@ impl Gateway {
         self.serve(sources, stop).await
     }
 
-    /// Serves by what `sources` say until `stop`, and then until requests under way are over.
+    /// Serves requests according to `sources` until `stop`, then drains the requests in flight.
     ///
     /// # Errors
-    /// [`GatewayError::Worker`] if no thread can be started.
+    /// [`GatewayError::Worker`] if a worker thread cannot be started.
     pub async fn serve(
         self,
         sources: Sources,
@@ -164,7 +166,7 @@ impl Gateway {
     ) -> Result<(), GatewayError> {
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let count = self.config.workers.unwrap_or(processors).max(1);
-        // Each connection may need another one to an endpoint.
+        // Reserve two file descriptors per client connection: it may need an upstream connection too.
         let descriptors = Share::take(2 * self.config.connections_max, 100);
         let most = descriptors.count() / 2;
         self.shared.places.add(most);
@@ -187,7 +189,7 @@ impl Gateway {
             tasks.spawn(admin::serve(listener, Arc::clone(&self.shared)));
         }
         let let_in = async {
-            // Until the routes are known, nobody is told that there are none.
+            // Respond with 503 rather than 404 until the routes are loaded.
             tokio::select! {
                 ready = is_ready.wait_for(|ready| *ready) => if ready.is_err() { return },
                 never = reject(&self.fronts) => match never {},

@@ -1,5 +1,5 @@
-//! Keeps what the gateway serves up to date: objects in, table, endpoints and certificates out.
-//! Deciding is in `route`, `upstream::resolve` and `tls`; here it is put in place.
+//! Keeps the routing table, endpoints and certificates in sync with the API objects. `route`, `upstream::resolve` and
+//! `tls` compute them; this module installs the results.
 
 mod accounts;
 mod certificates;
@@ -25,56 +25,57 @@ use crate::tls::Resolver;
 pub(crate) use follow::follow;
 pub(crate) use notes::tell;
 
-/// How often unused connections to endpoints are looked for.
+/// Interval at which idle upstream connections are closed and certificate expiry is checked.
 const SWEEP: Duration = Duration::from_secs(5);
 
-/// Notes that wait to become Events; more of them are dropped, as the next change says them again.
+/// Capacity of the queue of warnings that are to become Events. Warnings that do not fit are queued later.
 pub(crate) const NOTES_QUEUE: usize = 256;
 
-/// A Secret, by namespace and name.
+/// The namespace and name of a Secret.
 pub(crate) type Name = (Arc<str>, Arc<str>);
 
-/// A file out of a Secret, or why there is none.
+/// The value of one key of a Secret, or why it is unavailable.
 pub(crate) type File = Result<Vec<u8>, Arc<str>>;
 
-/// The two texts of a TLS Secret, or why there are none.
+/// The certificate chain and private key of a TLS Secret, or why they are unavailable.
 pub type Pair = Result<(Vec<u8>, Vec<u8>), Arc<str>>;
 
-/// The objects that a gateway is made from, beside the catalog.
+/// The API objects that configure a gateway, other than those in the catalog.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objects {
-    /// All Ingresses, whoever serves them.
+    /// All Ingresses, including those of other controllers.
     pub ingresses: Vec<Ingress>,
-    /// All classes.
+    /// All IngressClasses.
     pub classes: Vec<IngressClass>,
-    /// The TLS Secrets that they name, by namespace and name. A name is absent until it was read.
+    /// The TLS Secrets that the Ingresses refer to, by namespace and name. A Secret has no entry until it has been
+    /// read.
     pub secrets: BTreeMap<Name, Pair>,
-    /// The files of passwords that they name, in the same way.
+    /// The htpasswd files that the Ingresses refer to, keyed like `secrets`.
     pub passwords: BTreeMap<Name, File>,
-    /// Whether everything there was has been listed once.
+    /// Whether the initial list of every kind has been received.
     pub synced: bool,
 }
 
-/// Where a gateway gets what it serves, and whom it tells.
+/// The input and output channels of a gateway.
 #[derive(Debug)]
 pub struct Sources {
     /// Ingresses, classes, Secrets.
     pub objects: watch::Receiver<Arc<Objects>>,
     /// Services and endpoints.
     pub catalog: watch::Receiver<Arc<Catalog>>,
-    /// What is wrong with Ingresses.
+    /// Output: warnings about Ingresses.
     pub notes: mpsc::Sender<Note>,
-    /// The revision whose endpoints are in use.
+    /// Output: the revision whose endpoints are in use.
     pub applied: watch::Sender<Revision>,
-    /// What certificate authorities may ask.
+    /// Pending ACME challenges.
     pub challenges: watch::Receiver<Vec<Challenge>>,
-    /// What the gateway does for autoscalers.
+    /// The services for which autoscalers need requests counted or held.
     pub duties: watch::Receiver<Duties>,
-    /// What the servers are told of the gateway; begins with [`Config::report`](crate::Config::report).
+    /// Output: the status report for the servers. Its initial value is [`Config::report`](crate::Config::report).
     pub reports: watch::Sender<Arc<Report>>,
 }
 
-/// What was put in place last.
+/// Applies changes to the gateway and remembers what it applied last.
 struct Keeper {
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
@@ -82,15 +83,14 @@ struct Keeper {
     objects: Arc<Objects>,
     catalog: Arc<Catalog>,
     keys: Keys,
-    /// What is wrong with routes.
+    /// Warnings from building the current routes.
     notes: BTreeSet<Note>,
     told: BTreeSet<Note>,
-    /// Whether there was more to tell than could be.
+    /// Whether some warnings did not fit into the queue.
     is_behind: bool,
 }
 
-/// Keeps everything up to date for as long as it is polled; `ready` is told once requests can be
-/// served.
+/// Applies changes from `sources` until the future is dropped. Sets `ready` once requests can be served.
 pub(crate) async fn keep(
     shared: Arc<Shared>,
     resolver: Arc<Resolver>,
@@ -136,7 +136,7 @@ pub(crate) async fn keep(
             }
         };
         if woken.is_err() {
-            // Whoever knew more is gone; what is known goes on being served.
+            // A source has closed. Keep serving the last known state.
             std::future::pending::<()>().await;
         }
     }
@@ -156,7 +156,7 @@ impl Keeper {
         }
         if !Arc::ptr_eq(&objects, &self.objects) {
             let (table, mut notes) = route::build(&objects.ingresses, &objects.classes);
-            // Before the routes that ask for them.
+            // Install the passwords before the routes that require them.
             notes.extend(accounts::take_over(&self.shared.logins, &objects));
             let next = Arc::new(live.next(table, &catalog, self.workers, now));
             next.assign(&sources.duties.borrow());
@@ -174,7 +174,7 @@ impl Keeper {
         });
     }
 
-    /// Takes the certificates that are good at a moment.
+    /// Installs the certificates that are valid at `now`, and reports new warnings.
     fn judge(&mut self, objects: &Objects, now: i64, to: &mpsc::Sender<Note>) {
         let (certificates, bad) = self.keys.choose(objects, now);
         self.resolver.set(Arc::new(certificates));
@@ -182,7 +182,7 @@ impl Keeper {
         self.tell(notes.collect(), to);
     }
 
-    /// Tells what was not told before; the rest, if there is too much of it, next time.
+    /// Logs and queues each warning that has not been reported yet. If the queue is full, the next call sends the rest.
     fn tell(&mut self, mut notes: BTreeSet<Note>, to: &mpsc::Sender<Note>) {
         self.told.retain(|note| notes.remove(note));
         for note in notes {
@@ -209,7 +209,7 @@ impl Keeper {
     }
 }
 
-/// By the clock on the wall, since 1970: certificates know no other.
+/// Wall-clock time in Unix seconds, for checking the validity of certificates.
 fn seconds() -> i64 {
     jiff::Timestamp::now().as_second()
 }

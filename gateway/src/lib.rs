@@ -1,23 +1,23 @@
-//! The gateway: HTTP from outside to the services inside, by the Ingresses that ask for it.
+//! The gateway: Skiff's Ingress controller, which proxies external HTTP traffic to services.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`route`] | pure: Ingresses → which path belongs to which service |
-//! | [`balance`] | pure: which endpoint, what is tried again, who asks too often, who is promoted |
-//! | `upstream` | a service's endpoints, and the connections to them |
-//! | `live` | the table as it is used: routes with upstreams and counters |
-//! | `login` | passwords that an Ingress asks for |
-//! | `proof` | answers to certificate authorities |
-//! | `trial` | what is counted of canaries that judge themselves |
-//! | `proxy` | one request: there and back |
-//! | `serve` | connections of clients, on threads of their own |
-//! | `keep` | watches the servers and keeps table, endpoints and certificates |
-//! | [`tls`] | certificates by name |
-//! | `report` | what it tells the servers of itself, again and again |
-//! | `admin`, `metrics`, `access_log` | what it tells people of itself |
+//! | [`route`] | pure: builds the routing table from Ingresses |
+//! | [`balance`] | pure: endpoint selection, ejection, retries, rate limits |
+//! | `upstream` | a service's endpoints and their connection pools |
+//! | `live` | the active routes, with their upstreams and counters |
+//! | `login` | basic authentication |
+//! | `acme` | responses to ACME challenges |
+//! | `canary_stats` | statistics for automatic canary analysis |
+//! | `proxy` | forwards one request and its response |
+//! | `serve` | client connections and worker threads |
+//! | `syncer` | watches the API and updates routes, endpoints and certificates |
+//! | [`tls`] | certificate selection by SNI |
+//! | `report` | periodic status reports to the servers |
+//! | `admin`, `metrics`, `access_log` | status, metrics and logs for operators |
 //!
-//! Requests go straight to pods; a service's own address is never used. Losing the servers changes
-//! nothing: what was known last goes on being served.
+//! Requests go directly to pods, never to a service's cluster IP. If the servers are unreachable, the gateway keeps
+//! serving the last known state.
 
 mod access_log;
 mod admin;

@@ -1,4 +1,4 @@
-//! Who asked how often lately: one table per limit, bounded, in parts so that workers seldom meet.
+//! Per-client rate limiter state: one size-limited table per limit, sharded to reduce lock contention between workers.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -10,14 +10,14 @@ use skiff_door::Holder;
 use crate::balance::limit::{self, Nanos};
 use crate::route::Rate;
 
-/// Parts of a table.
+/// Number of shards in a table.
 const PARTS: usize = 16;
 
-/// Clients remembered in each part, 65,536 in all: about 4 MB. Beyond it those that could ask again
-/// are forgotten first, then everybody of the part: a flood of addresses must not fill the memory.
+/// Maximum clients per shard, so that a flood of addresses cannot exhaust memory: 65,536 in total, about 4 MB. A full
+/// shard first drops clients whose bucket is full, and is cleared if that frees nothing.
 const CLIENTS_MAX: usize = 4096;
 
-/// The clients of one limit.
+/// The token buckets of all clients of one rate limit.
 #[derive(Debug)]
 pub(crate) struct Limiter {
     rate: Rate,
@@ -34,7 +34,7 @@ impl Limiter {
         }
     }
 
-    /// Lets a client's request pass, or says how long it should wait.
+    /// Admits a client's request, or returns how long the client should wait.
     pub(crate) fn pass(&self, client: Holder, now: Nanos) -> Result<(), Duration> {
         let parts = u64::try_from(PARTS).unwrap_or(1);
         let index = usize::try_from(self.hasher.hash_one(client) % parts).unwrap_or(0);

@@ -1,5 +1,5 @@
-//! The table as it is used: each route with its upstreams, its counters and its limits. What
-//! belongs to a route stays with it when the table changes.
+//! The active routing table: each route with its upstreams, counters and rate limiter. This state is carried over when
+//! the table is rebuilt.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::route::{Ambiguous, Backend, IngressRef, Rate, Route, RouteId, Table};
 use crate::trial::Trial;
 use crate::upstream::Upstream;
 
-/// A route with all that its requests need.
+/// A route and its runtime state.
 #[derive(Debug)]
 pub(crate) struct LiveRoute {
     pub(crate) route: Route,
@@ -23,18 +23,18 @@ pub(crate) struct LiveRoute {
     pub(crate) canary: Option<Arc<Upstream>>,
     pub(crate) stats: Arc<RouteStats>,
     pub(crate) limiter: Option<Arc<Limiter>>,
-    /// While its canary is being judged.
+    /// Present while automatic canary analysis is running.
     pub(crate) trial: Option<Arc<Trial>>,
 }
 
 impl LiveRoute {
-    /// Whether its requests need more than to be passed on.
+    /// Whether the route has a rewrite or [`Extras`](crate::route::Extras), and so needs the slow path.
     pub(crate) fn is_special(&self) -> bool {
         self.route.rewrite.is_some() || self.route.settings.extras.is_some()
     }
 
-    /// The version of the service that an endpoint belongs to, as long as both versions get requests:
-    /// whoever began with one stays there.
+    /// The version (stable or canary) of the endpoint in a session cookie, so that a session stays with its version.
+    /// `None` unless both versions receive traffic.
     pub(crate) fn version_of(&self, endpoint: Again) -> Option<Version> {
         let canary = self.route.canary.as_ref()?;
         let both = (1..100).contains(&canary.weight_percent);
@@ -49,19 +49,19 @@ impl LiveRoute {
     }
 }
 
-/// All of it.
+/// The routing table and the runtime state of all routes.
 #[derive(Debug, Default)]
 pub(crate) struct Live {
     table: Table,
     routes: Vec<Arc<LiveRoute>>,
     upstreams: HashMap<Backend, Arc<Upstream>>,
     limiters: HashMap<(IngressRef, Rate), Arc<Limiter>>,
-    /// By the Ingress and the canary's service.
+    /// Keyed by Ingress and canary service.
     trials: HashMap<(IngressRef, String), Arc<Trial>>,
 }
 
 impl Live {
-    /// Takes over a table; what was there before and is wanted still stays as it is.
+    /// Builds the state for a new table. Reuses the upstreams, counters and limiters that are still needed.
     pub(crate) fn next(&self, table: Table, catalog: &Catalog, workers: usize, now: Tick) -> Self {
         let mut next = Self::default();
         let known: HashMap<_, _> = self
@@ -114,8 +114,8 @@ impl Live {
         next
     }
 
-    /// What is counted of a route's canary: together with the other routes of its Ingress, and on from
-    /// where it was.
+    /// The statistics of a route's canary while analysis is running. All routes of an Ingress share them, and they
+    /// survive table rebuilds.
     fn trial(
         &self,
         route: &Route,
@@ -131,7 +131,7 @@ impl Live {
         Some(Arc::clone(trial))
     }
 
-    /// Tells each upstream what it does for an autoscaler.
+    /// Sets for each upstream whether it counts or holds requests for an autoscaler.
     pub(crate) fn assign(&self, duties: &Duties) {
         for (backend, upstream) in &self.upstreams {
             let duty = duties.get(&backend.service.to_string());
@@ -139,7 +139,7 @@ impl Live {
         }
     }
 
-    /// Closes what the next one does not use any more.
+    /// Closes the connections of the upstreams that `next` no longer uses.
     pub(crate) fn retire_but(&self, next: &Self) {
         for (backend, upstream) in &self.upstreams {
             if !next.upstreams.contains_key(backend) {

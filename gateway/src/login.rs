@@ -1,7 +1,7 @@
-//! Who may log in: the passwords that `htpasswd` has written, and whether somebody knows one.
+//! HTTP basic authentication against `htpasswd` files.
 //!
-//! To check a password takes long on purpose. So it is done beside the threads that serve requests, a few
-//! at once, and what was right once is remembered.
+//! Password hashes are deliberately slow. Verification therefore runs off the worker threads with limited concurrency,
+//! and successful results are cached.
 
 mod hashes;
 
@@ -18,21 +18,21 @@ use tokio::time::timeout;
 
 use self::hashes::Hash;
 
-/// Passwords that are checked at once. Each takes a processor for itself, and requests need some too.
+/// Maximum concurrent password checks. Each occupies a CPU, and the workers need CPU time too.
 const CHECKS_MAX: usize = 2;
 
-/// How long a request waits for its turn: somebody who guesses passwords must not fill the memory.
+/// How long a request may wait for its password check. Limits the memory that a brute-force attack can use.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// A Secret, by namespace and name.
+/// The namespace and name of a Secret.
 type Name = (Arc<str>, Arc<str>);
 
-/// The passwords of a file.
+/// The accounts of one `htpasswd` file.
 #[derive(Debug)]
 pub(crate) struct Accounts {
     file: Vec<u8>,
     users: HashMap<Box<str>, Hash>,
-    /// What was right, by user: the digest of the password that was brought.
+    /// Cache of verified passwords: the salted SHA-256 digest, by user.
     known: Mutex<HashMap<Box<str>, [u8; 32]>>,
 }
 
@@ -41,23 +41,23 @@ pub(crate) struct Accounts {
 pub(crate) struct Logins {
     accounts: RwLock<HashMap<Name, Arc<Accounts>>>,
     turns: Arc<Semaphore>,
-    /// So that digests of this process are of no use elsewhere.
+    /// Random per process, so that the cached digests are useless elsewhere.
     salt: [u8; 16],
 }
 
-/// Why somebody does not get in.
+/// Why authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Denied {
-    /// No password, or a wrong one.
+    /// The credentials are missing or wrong.
     Unknown,
     /// Too many passwords are being checked.
     Busy,
-    /// There are no accounts.
+    /// The Secret with the passwords is unavailable.
     NoAccounts,
 }
 
 impl Accounts {
-    /// Reads a file, and names the users of which nothing can be checked.
+    /// Parses an `htpasswd` file. Also returns the users whose hash has an unsupported format.
     pub(crate) fn read(file: &[u8]) -> (Self, Vec<String>) {
         let (mut users, mut unreadable) = (HashMap::new(), Vec::new());
         for line in String::from_utf8_lossy(file).lines() {
@@ -65,7 +65,7 @@ impl Accounts {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            // Some write a comment behind the password.
+            // A third field, if present, is a comment.
             let mut parts = line.split(':');
             let (user, hash) = (parts.next().unwrap_or_default(), parts.next());
             match hash.and_then(Hash::read) {
@@ -81,7 +81,7 @@ impl Accounts {
         (accounts, unreadable)
     }
 
-    /// Whether it was made from this file.
+    /// Whether these accounts were parsed from `file`.
     pub(crate) fn is_of(&self, file: &[u8]) -> bool {
         self.file == file
     }
@@ -98,13 +98,12 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// The accounts of a Secret.
     pub(crate) fn get(&self, name: &Name) -> Option<Arc<Accounts>> {
         let accounts = self.accounts.read().unwrap_or_else(PoisonError::into_inner);
         accounts.get(name).cloned()
     }
 
-    /// Takes the accounts that count from now on.
+    /// Replaces all accounts.
     pub(crate) fn set(&self, accounts: HashMap<Name, Arc<Accounts>>) {
         let mut known = self
             .accounts
@@ -113,7 +112,7 @@ impl Logins {
         *known = accounts;
     }
 
-    /// Whether a request brings a user and the user's password.
+    /// Verifies the request's basic auth credentials against the Secret `name`.
     pub(crate) async fn check(&self, name: &Name, headers: &HeaderMap) -> Result<(), Denied> {
         let accounts = self.get(name).ok_or(Denied::NoAccounts)?;
         let (user, password) = brought(headers).ok_or(Denied::Unknown)?;
@@ -154,7 +153,7 @@ impl Logins {
     }
 }
 
-/// The user and the password that a request names (RFC 7617, 2).
+/// Parses the user and password from the `Authorization` header (RFC 7617, 2).
 fn brought(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let value = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, pair) = value.split_once(' ')?;

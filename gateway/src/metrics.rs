@@ -1,4 +1,4 @@
-//! What is counted of each route, and how Prometheus reads it.
+//! Per-route metrics and their Prometheus text format.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,28 +12,28 @@ const BUCKETS_MICROS: [u64; 12] = [
     10_000_000,
 ];
 
-/// Which version of a service answered.
+/// Which version of a service handled a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     Stable,
     Canary,
 }
 
-/// Counts of one version of a route.
+/// Counters of one version of a route.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// By the first digit of the code, `1xx` first.
+    /// Responses by status class, starting with `1xx`.
     codes: [AtomicU64; 5],
     buckets: [AtomicU64; BUCKETS_MICROS.len()],
     micros: AtomicU64,
     bytes: AtomicU64,
 }
 
-/// Counts of one route.
+/// Counters of one route.
 #[derive(Debug)]
 pub(crate) struct RouteStats {
-    /// `ingress="shop/front",host="*",path="/cart",kind="Prefix",service="shop/cart:80"`. No two
-    /// routes have the same.
+    /// The Prometheus labels, unique per route:
+    /// `ingress="shop/front",host="*",path="/cart",kind="Prefix",service="shop/cart:80"`.
     pub(crate) label: String,
     pub(crate) stable: Counts,
     pub(crate) canary: Counts,
@@ -72,7 +72,7 @@ impl RouteStats {
         }
     }
 
-    /// In Prometheus' text format, without the lines that name types.
+    /// Appends the samples in Prometheus' text format, without `# TYPE` lines.
     pub(crate) fn write(&self, text: &mut String) {
         let label = &self.label;
         for (version, counts) in [("stable", &self.stable), ("canary", &self.canary)] {
@@ -88,7 +88,7 @@ impl RouteStats {
 }
 
 impl Counts {
-    /// An answer's head was there after so long.
+    /// Records a response's status and the latency until its headers arrived.
     pub(crate) fn answered(&self, code: http::StatusCode, after: Duration) {
         let class = usize::from(code.as_u16() / 100).saturating_sub(1);
         if let Some(counter) = self.codes.get(class) {
@@ -102,7 +102,7 @@ impl Counts {
         }
     }
 
-    /// Bytes of a body went to the client.
+    /// Counts body bytes sent to the client.
     pub(crate) fn sent(&self, bytes: u64) {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
@@ -114,7 +114,7 @@ impl Counts {
             .sum()
     }
 
-    /// Those that failed: 5xx.
+    /// Number of 5xx responses.
     pub(crate) fn errors(&self) -> u64 {
         self.codes
             .last()
@@ -148,19 +148,19 @@ impl Counts {
     }
 }
 
-/// A label's value as Prometheus' text format has it: these three characters are escaped, no others.
+/// Quotes a label value. Prometheus' text format escapes only backslash, double quote and newline.
 fn quoted(value: &str) -> String {
     let value = value.replace('\\', "\\\\").replace('"', "\\\"");
     format!("\"{}\"", value.replace('\n', "\\n"))
 }
 
-/// Microseconds as decimal seconds.
+/// Formats microseconds as decimal seconds.
 fn seconds(micros: u64) -> String {
     let text = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The lines that say what the names mean.
+/// The `# TYPE` lines of the metrics.
 pub(crate) const TYPES: &str = "\
 # TYPE skiff_gateway_requests_total counter
 # TYPE skiff_gateway_request_seconds histogram

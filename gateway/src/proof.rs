@@ -1,5 +1,5 @@
-//! Answers to certificate authorities, which find out that a host is Skiff's: at a path of their own
-//! (RFC 8555, 8.3), or with a certificate that holds the answer (RFC 8737). The servers say what they are.
+//! Responds to ACME challenges: HTTP-01 at a well-known path (RFC 8555, 8.3) and TLS-ALPN-01 with a special certificate
+//! (RFC 8737). The Skiff servers supply the pending challenges.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -11,13 +11,13 @@ use skiff_api::gateway::Challenge;
 
 use crate::route::without_port;
 
-/// Where an authority asks.
+/// The path prefix of HTTP-01 challenges.
 const PATH: &str = "/.well-known/acme-challenge/";
 
-/// The protocol that an authority names when it wants to see a certificate.
+/// The ALPN protocol of TLS-ALPN-01 challenges.
 pub(crate) const ALPN: &[u8] = b"acme-tls/1";
 
-/// What authorities may ask now; mostly nothing.
+/// The pending ACME challenges. Usually empty.
 #[derive(Debug, Default)]
 pub(crate) struct Proofs(RwLock<Vec<Challenge>>);
 
@@ -26,7 +26,7 @@ impl Proofs {
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = challenges;
     }
 
-    /// The answer to a request, if an authority may have sent it.
+    /// The key authorization to respond with, if `host` and `path` match a pending HTTP-01 challenge.
     pub(crate) fn answer(&self, host: &str, path: &str) -> Option<Arc<str>> {
         let token = path.strip_prefix(PATH)?;
         let host = without_port(host);
@@ -39,7 +39,7 @@ impl Proofs {
     }
 }
 
-/// The certificate that answers a challenge.
+/// Creates the self-signed certificate for a TLS-ALPN-01 challenge.
 pub(crate) fn certificate(challenge: &Challenge) -> Option<Arc<CertifiedKey>> {
     let answer = digest(&SHA256, challenge.answer.as_bytes());
     let mut asked = rcgen::CertificateParams::new([challenge.host.clone()]).ok()?;
@@ -48,7 +48,7 @@ pub(crate) fn certificate(challenge: &Challenge) -> Option<Arc<CertifiedKey>> {
     let key = rcgen::KeyPair::generate().ok()?;
     let made = asked.self_signed(&key).ok()?;
     let key = PrivatePkcs8KeyDer::from(key.serialize_der());
-    // Not compared with the certificate: it has an extension that only authorities understand.
+    // Skip the check that the key matches the certificate: rustls cannot parse the critical ACME extension.
     let key = default_provider().key_provider.load_private_key(key.into());
     let chain = vec![made.der().clone()];
     Some(Arc::new(CertifiedKey::new(chain, key.ok()?)))

@@ -1,5 +1,5 @@
-//! One request on its way: find its route, choose an endpoint, send it there, pass the answer back.
-//! What is decided is decided elsewhere (`route`, `balance`); here it is done.
+//! Proxies one request: finds its route, picks an endpoint, forwards the request and returns the response. The
+//! decisions are made in `route` and `balance`.
 
 mod account;
 mod answer;
@@ -34,7 +34,7 @@ pub(crate) use answer::Refusal;
 use headers::Via;
 pub(crate) use upgrade::{Tunnel, carry};
 
-/// What is the same for all requests of a connection.
+/// State shared by all requests on a client connection.
 pub(crate) struct Connection {
     pub(crate) worker: Arc<Worker>,
     pub(crate) activity: Arc<Activity>,
@@ -54,7 +54,7 @@ impl Connection {
     }
 }
 
-/// Answers a request, whatever happens.
+/// Handles one request. Every failure becomes an error response.
 pub(crate) async fn serve(
     connection: Arc<Connection>,
     request: Request<Incoming>,
@@ -92,16 +92,16 @@ pub(crate) async fn serve(
     Ok(response)
 }
 
-/// Where a request goes.
+/// The result of routing a request.
 struct Routed {
     live: Arc<LiveRoute>,
     upstream: Arc<Upstream>,
     host: HeaderValue,
-    /// The endpoint that it should get.
+    /// The request's session affinity, if any.
     again: Option<Again>,
 }
 
-/// Finds a request's route, and refuses what may not go on.
+/// Finds the request's route and upstream. Applies the HTTPS redirect, rate limit and body size limit.
 fn route(
     connection: &Connection,
     head: &mut Parts,
@@ -166,12 +166,13 @@ fn route(
     })
 }
 
-/// Streams of gRPC may be as long as they like, and may listen for long before they answer.
+/// Whether this is a gRPC call. These are exempt from the body limit and the response timeout, because they may be
+/// long-lived streams.
 fn is_stream(head: &Parts, upstream: &Upstream) -> bool {
     headers::is_grpc(&head.headers) && upstream.protocol() == Protocol::Http2
 }
 
-/// Takes dot segments out of an address: rules and services must mean the same path.
+/// Removes dot segments from the URI, so that the routing rules and the service see the same path.
 fn clean_path(uri: &mut Uri) -> Result<(), Refusal> {
     let clean = match without_dots(uri.path()) {
         Ok(Cow::Borrowed(_)) => return Ok(()),
@@ -188,7 +189,7 @@ fn clean_path(uri: &mut Uri) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Which version of the service a request is for; `chance` is any number.
+/// Chooses the stable or canary version, by header or else by weight. `chance` is a random number.
 fn version(canary: &Canary, headers: &HeaderMap, chance: u32) -> metrics::Version {
     if let Some((name, wanted)) = &canary.header
         && let Some(value) = headers.get(name)
@@ -217,8 +218,7 @@ fn content_length(headers: &HeaderMap) -> Option<u64> {
         .ok()
 }
 
-/// The same address with TLS. The port is the usual one: what this one is mapped to from outside,
-/// nobody here knows.
+/// The HTTPS URL for a redirect. It uses the default port, because the gateway does not know its external port mapping.
 fn https(host: &str, uri: &Uri) -> String {
     let name = if host.starts_with('[') {
         host.split_inclusive(']').next().unwrap_or(host)
@@ -229,7 +229,7 @@ fn https(host: &str, uri: &Uri) -> String {
     format!("https://{name}{path}")
 }
 
-/// Sends a request to an endpoint and takes its answer.
+/// Forwards a request to an endpoint and returns the response.
 async fn forward(
     connection: &Connection,
     routed: &Routed,
@@ -239,7 +239,7 @@ async fn forward(
 ) -> Result<attempt::Passing, Refusal> {
     let settings = &routed.live.route.settings;
     let wants_tunnel = upgrade::is_wanted(&head);
-    // It would be part of the tunnel for one side, and the next request for the other.
+    // The body would be ambiguous: one side could read it as tunnel data and the other as the next request.
     if wants_tunnel && !body.is_end_stream() {
         return Err(Refusal::UpgradeBody);
     }
@@ -280,14 +280,14 @@ async fn forward(
     attempts.send(request, account).await
 }
 
-/// The time that choosing an endpoint needs: now, and how long new ones are spared.
+/// The current time and the route's slow-start period, as endpoint selection needs them.
 fn times(worker: &Worker, live: &LiveRoute) -> (Tick, Tick) {
     let slow_start = live.route.settings.slow_start.as_millis();
     let slow_start = Tick::try_from(slow_start).unwrap_or(Tick::MAX);
     (worker.shared.clock.tick(), slow_start)
 }
 
-/// Whether an answer says that the service cannot, rather than that the request may not.
+/// Whether the status means that the endpoint is unavailable, which counts toward its ejection.
 fn is_failure(code: StatusCode) -> bool {
     matches!(
         code,

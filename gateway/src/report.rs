@@ -1,5 +1,5 @@
-//! What the gateway tells the servers of itself, again and again: that it is there, how it fares, and
-//! what it counts of canaries that are being judged.
+//! The gateway's periodic report to the servers. It serves as a heartbeat and carries request counts, canary statistics
+//! and traffic for autoscalers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,13 +15,13 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::serve::Shared;
 use crate::trial;
 
-/// How often the servers are told: a bad canary is found out this much later at most.
+/// Interval between reports. Also the maximum delay before the servers see a failing canary.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// The least time between two reports. A held request is reported at once.
+/// Minimum time between reports. Applies when a held request triggers an immediate report.
 const GAP: Duration = Duration::from_millis(50);
 
-/// All requests since the start, whatever has become of their routes.
+/// Request counts since the gateway started, including routes that no longer exist.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
     requests: AtomicU64,
@@ -29,7 +29,7 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
-    /// The head of an answer is there.
+    /// Counts one response.
     pub(crate) fn answered(&self, code: StatusCode) {
         self.requests.fetch_add(1, Ordering::Relaxed);
         if code.is_server_error() {
@@ -38,7 +38,7 @@ impl Totals {
     }
 }
 
-/// Shows a new report again and again, for as long as it is polled.
+/// Publishes a new report at each interval until the future is dropped.
 pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>) {
     let instance = format!("{:016x}", rand::random::<u64>());
     let mut ticks = interval(EVERY);
@@ -69,8 +69,8 @@ pub(crate) async fn keep(shared: Arc<Shared>, shown: watch::Sender<Arc<Report>>)
     }
 }
 
-/// Sends each report to the servers. One that is lost is made up for by the next.
-/// What the servers say in return about certificate authorities and autoscalers is shown.
+/// Sends each report to the servers, and publishes the ACME challenges and autoscaler settings in their response. A
+/// failed report is not resent: the next one supersedes it.
 pub(crate) async fn send(
     client: Client,
     mut reports: watch::Receiver<Arc<Report>>,
@@ -88,7 +88,7 @@ pub(crate) async fn send(
         match sent {
             Ok(said) => {
                 failing = false;
-                // An older server may say something else.
+                // An older server may respond in a different format.
                 let said: Told = serde_json::from_slice(&said).unwrap_or_default();
                 if let Some(new) = said.duties.filter(|new| *new != *duties.borrow()) {
                     duties.send_replace(new);

@@ -1,5 +1,5 @@
-//! The routing table: which path of which Ingress a request belongs to, and who serves it.
-//! Pure: objects in, table and complaints out. Knows no endpoint and no connection.
+//! The routing table: maps a request's host and path to an Ingress rule and its backend. Pure: turns API objects into a
+//! table and warnings, and knows nothing of endpoints or connections.
 
 mod annotations;
 mod build;
@@ -27,43 +27,43 @@ pub use pattern::{Pattern, Rewrite};
 pub use table::Table;
 pub(crate) use table::without_port;
 
-/// A route's place in its table.
+/// The index of a route in its table.
 pub type RouteId = usize;
 
-/// Which path a rule means.
+/// How a rule's path is matched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PathKind {
-    /// This path alone.
+    /// Only this path.
     Exact,
-    /// This path and all below it, element by element.
+    /// This path and all paths below it, compared by whole segments.
     Prefix,
-    /// The paths that fit a regular expression.
+    /// Paths that match a regular expression.
     Pattern,
-    /// What no rule of the Ingress names.
+    /// The default backend: paths that no rule matches.
     Default,
 }
 
-/// A port of a service as an Ingress names it.
+/// A reference from an Ingress to a service port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PortRef {
-    /// By its number.
+    /// By port number.
     Number(u16),
-    /// By its name.
+    /// By port name.
     Name(Arc<str>),
 }
 
-/// Who serves a route: a port of a service.
+/// The service port that serves a route.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Backend {
     /// The service.
     pub service: ServiceKey,
-    /// Its port.
+    /// The service's port.
     pub port: PortRef,
-    /// The Ingress says that its pods speak HTTP/2, whatever the service says.
+    /// An annotation forces HTTP/2 to the pods, overriding the port's `appProtocol`.
     pub speaks_http2: bool,
 }
 
-/// As people write it: `shop/cart:80`.
+/// Formats as `shop/cart:80`.
 impl fmt::Display for Backend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.port {
@@ -73,84 +73,84 @@ impl fmt::Display for Backend {
     }
 }
 
-/// The Ingress that something is about.
+/// Identifies an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IngressRef {
-    /// Its namespace.
+    /// The namespace of the Ingress.
     pub namespace: Arc<str>,
-    /// Its name.
+    /// The name of the Ingress.
     pub name: Arc<str>,
-    /// Its uid.
+    /// The UID of the Ingress.
     pub uid: Arc<str>,
 }
 
-/// As people write it: `shop/front`.
+/// Formats as `shop/front`.
 impl fmt::Display for IngressRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.namespace, self.name)
     }
 }
 
-/// Something about an Ingress that its owner should know; becomes an Event.
+/// A warning about an Ingress. It is published as an Event.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note {
-    /// Which one.
+    /// The affected Ingress.
     pub ingress: IngressRef,
-    /// In one word, as Events have it.
+    /// The Event's reason.
     pub reason: &'static str,
-    /// In a sentence.
+    /// The Event's message.
     pub message: String,
 }
 
-/// A second version of a service that gets some of its requests.
+/// A second version of a service that receives part of the requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Canary {
-    /// Who serves it.
+    /// The canary's service port.
     pub backend: Backend,
-    /// How many of a hundred requests it gets.
+    /// The percentage of requests that the canary receives.
     pub weight_percent: u8,
-    /// The header that decides instead, and the value that means the canary.
+    /// The header that overrides the weight, and the value that selects the canary.
     pub header: Option<(http::HeaderName, Arc<str>)>,
-    /// How far it is, if it judges itself.
+    /// The state of automatic canary analysis, if enabled.
     pub auto: Option<Arc<Auto>>,
 }
 
-/// Requests that one client may make.
+/// A per-client rate limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Rate {
-    /// The time that one request costs.
+    /// Time to refill one token of the bucket.
     pub interval: Duration,
-    /// How many may come at once.
+    /// The bucket size: how many requests may arrive at once.
     pub burst: u32,
 }
 
-/// How the requests of an Ingress are treated.
+/// Proxy settings for the requests of an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// How long a connection to an endpoint may take.
+    /// Timeout for connecting to an endpoint.
     pub connect_timeout: Duration,
-    /// How long the head of an answer may take.
+    /// Timeout for the response headers.
     pub response_timeout: Duration,
-    /// How long a body may pause, and a tunnel stay silent.
+    /// How long a body or a WebSocket may be idle.
     pub idle_timeout: Duration,
-    /// The largest request body in bytes; `None` for any.
+    /// Maximum request body size in bytes; `None` for no limit.
     pub body_max: Option<u64>,
-    /// How often a failed request is tried again.
+    /// Maximum number of retries for a failed request.
     pub retries: u8,
-    /// What one client may ask for.
+    /// The rate limit per client.
     pub rate: Option<Rate>,
-    /// Requests without TLS are sent to the same address with it.
+    /// Whether HTTP requests are redirected to HTTPS.
     pub redirect_https: bool,
-    /// How long a new endpoint takes to get its full share.
+    /// How long a new endpoint takes to reach its full share of requests.
     pub slow_start: Duration,
-    /// What only some Ingresses ask for.
+    /// Optional features. `None` for most Ingresses.
     pub extras: Option<Arc<Extras>>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            // Endpoints are on the same network: one that has not answered by then is gone.
+            // Endpoints are on the local network, so one that takes longer to connect is considered down.
             connect_timeout: Duration::from_secs(1),
             response_timeout: Duration::from_secs(60),
             idle_timeout: Duration::from_secs(300),
@@ -167,20 +167,20 @@ impl Default for Settings {
 /// One path of one Ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
-    /// Whose.
+    /// The Ingress that defines this route.
     pub ingress: IngressRef,
-    /// The host, `*.` in front where any name below it is meant; `None` for every host.
+    /// The host, with a leading `*.` for a wildcard. `None` matches every host.
     pub host: Option<Arc<str>>,
-    /// The path as the Ingress writes it; `/` for what no rule names.
+    /// The path as written in the Ingress; `/` for the default backend.
     pub path: Arc<str>,
-    /// How the path is compared.
+    /// How the path is matched.
     pub kind: PathKind,
-    /// Who serves it; a sentence where nobody can.
+    /// The backend, or a message that explains why the route cannot be served.
     pub backend: Result<Backend, Arc<str>>,
-    /// Who serves some of it instead.
+    /// The canary that receives part of the requests.
     pub canary: Option<Canary>,
-    /// How.
+    /// The Ingress's proxy settings.
     pub settings: Arc<Settings>,
-    /// What its requests become on their way.
+    /// The path rewrite, if any.
     pub rewrite: Option<Arc<Rewrite>>,
 }

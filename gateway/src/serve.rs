@@ -1,5 +1,5 @@
-//! Connections of clients: each is a task on one worker for its whole life. An idle one keeps
-//! nothing but its socket.
+//! Client connections. Each is one task that stays on one worker thread. An idle HTTP/1.1 connection keeps its socket
+//! but releases its HTTP buffers.
 
 mod accept;
 mod activity;
@@ -36,38 +36,38 @@ use tracked::Io;
 pub(crate) use tracked::Tracked;
 pub(crate) use unavailable::reject;
 
-/// The longest that a head of a request may take, and a handshake.
+/// Timeout for receiving the request headers, and for the TLS handshake.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// How long a connection may wait for its next request.
 const IDLE_MAX: Duration = Duration::from_secs(120);
 
-/// How often a busy connection is looked at.
+/// How often a busy connection is checked for timeouts.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// The largest head of a request, in bytes; more is answered with 431.
+/// Maximum size of a request head in bytes. Larger requests get status 431.
 const HEAD_MAX: usize = 32 * 1024;
 
-/// What HTTP/2 begins with when no TLS has agreed on it.
+/// The first bytes of a cleartext HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI";
 
-/// What all workers share.
+/// State shared by all workers.
 pub(crate) struct Shared {
     live: RwLock<Arc<Live>>,
-    /// How often that has changed.
+    /// Incremented whenever `live` is replaced.
     changes: AtomicU64,
     pub(crate) clock: Clock,
     pub(crate) log: Option<AccessLog>,
     pub(crate) totals: Totals,
-    /// Told when a report cannot wait for its turn.
+    /// Notified to trigger a report before the next interval.
     pub(crate) urgent: tokio::sync::Notify,
     pub(crate) logins: Logins,
     pub(crate) proofs: Proofs,
-    /// Requests that belong to no route.
+    /// Number of requests that matched no route.
     pub(crate) unrouted: AtomicU64,
-    /// Open connections of clients.
+    /// Number of open client connections.
     pub(crate) connections: AtomicUsize,
-    /// Places for connections to endpoints. One client can have many requests at once.
+    /// Limits upstream connections separately, because one client connection can carry many requests.
     pub(crate) places: Places,
 }
 
@@ -107,8 +107,8 @@ pub(crate) struct Worker {
     seen: Mutex<Seen>,
 }
 
-/// The table as a worker saw it last. The worker looks at it alone: what all look at for each request
-/// would go from one processor's cache to the other's and back.
+/// A worker's cached reference to the routing table. Taking the shared lock for every request would bounce its cache
+/// line between CPUs.
 #[derive(Default)]
 pub(crate) struct Seen {
     changes: u64,
@@ -122,10 +122,10 @@ impl Seen {
 }
 
 impl Worker {
-    /// The table of this moment.
+    /// Returns the current routing table, refreshing the worker's cache if needed.
     pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        // Read first: a change in between is only taken over once more.
+        // Read the counter before the table. A concurrent update then causes only one redundant refresh.
         let changes = self.shared.changes.load(Ordering::SeqCst);
         if changes != seen.changes {
             *seen = Seen {
@@ -137,15 +137,15 @@ impl Worker {
     }
 }
 
-/// How serving a protocol ended.
+/// How serving HTTP/1.1 on a connection ended.
 enum Served {
-    /// The connection is over.
+    /// The connection is closed.
     Over,
-    /// It waits for its next request; these bytes of it are here already.
+    /// The connection is idle. Holds the stream and any bytes of the next request that were already read.
     Idle(Io, Bytes),
 }
 
-/// Serves one connection to its end, or until others need its place.
+/// Serves one connection until it closes or the connection limiter evicts it.
 pub(crate) async fn connection(
     worker: Arc<Worker>,
     stream: TcpStream,
@@ -161,15 +161,15 @@ pub(crate) async fn connection(
             plain(&connection, stream, place).await;
         }
     };
-    // Boxed by and by inside: what waits for a request must stay small.
+    // `served` boxes its large futures internally, to keep the task of an idle connection small.
     tokio::select! {
         biased;
         () = served => {}
         () = place.dismissed() => {
-            tracing::debug!(%client, "connection closed: others need its place");
+            tracing::debug!(%client, "connection closed: evicted at the connection limit");
         }
     }
-    // It would hold its own connection, as the account of its request is in it.
+    // Break a reference cycle: an unused tunnel holds its request's record, which holds this connection.
     drop(connection.activity.take_tunnel());
     worker.shared.connections.fetch_sub(1, Ordering::Relaxed);
 }
@@ -190,9 +190,9 @@ async fn plain(connection: &Arc<Connection>, stream: TcpStream, place: &Place) {
     }
 }
 
-/// Waits for a connection's first bytes: whether they are HTTP/2's. Takes none of them.
+/// Peeks at the first bytes of a connection, and returns whether they are the HTTP/2 preface.
 async fn first_bytes(stream: &TcpStream) -> std::io::Result<bool> {
-    /// Between two looks at a beginning that could be either.
+    /// Delay between peeks while the bytes so far could be either protocol.
     const PAUSE: Duration = Duration::from_millis(5);
     let mut buffer = [0; PREFACE.len()];
     let mut looks = HEAD_TIME_MAX.as_millis() / PAUSE.as_millis();
@@ -214,8 +214,7 @@ async fn first_bytes(stream: &TcpStream) -> std::io::Result<bool> {
 }
 
 async fn secure(connection: &Arc<Connection>, stream: TcpStream, place: &Place) {
-    // The handshake has its memory for itself: what it works with is larger than all that a waiting
-    // connection keeps, also of those without TLS.
+    // Box the handshake future. Inline, it would enlarge the task of every idle connection, even those without TLS.
     let Some((io, is_http2)) = Box::pin(handshake(connection, stream)).await else {
         return;
     };
@@ -226,7 +225,7 @@ async fn secure(connection: &Arc<Connection>, stream: TcpStream, place: &Place) 
     }
 }
 
-/// Agrees on TLS, and whether on HTTP/2 as well; `None` if the connection is over.
+/// Performs the TLS handshake. Returns the stream and whether HTTP/2 was negotiated, or `None` to close the connection.
 async fn handshake(connection: &Arc<Connection>, stream: TcpStream) -> Option<(Io, bool)> {
     let worker = &connection.worker;
     let accepted = timeout(HEAD_TIME_MAX, worker.tls.accept(stream));
@@ -234,7 +233,7 @@ async fn handshake(connection: &Arc<Connection>, stream: TcpStream) -> Option<(I
         done = accepted => match done {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => {
-                tracing::debug!(client = %connection.client, %error, "no TLS with a client");
+                tracing::debug!(client = %connection.client, %error, "TLS handshake with a client failed");
                 return None;
             }
             Err(_) => return None,
@@ -243,14 +242,14 @@ async fn handshake(connection: &Arc<Connection>, stream: TcpStream) -> Option<(I
     };
     let protocol = stream.get_ref().1.alpn_protocol();
     if protocol == Some(proof::ALPN) {
-        // An authority has seen what it wanted to see.
+        // A TLS-ALPN-01 challenge is complete after the handshake.
         return None;
     }
     let is_http2 = protocol == Some(b"h2");
     Some((Io::Tls(Box::new(stream)), is_http2))
 }
 
-/// HTTP/1.1 with all its buffers only while there are requests.
+/// Serves HTTP/1.1, releasing hyper's buffers whenever the connection is idle.
 async fn http1_with_pauses(connection: &Arc<Connection>, mut io: Io, place: &Place) {
     let mut early = Bytes::new();
     loop {

@@ -1,5 +1,5 @@
-//! Certificates by the name that a client asks for. A name without one gets no handshake: a
-//! certificate that nobody trusts would only teach people to click it away.
+//! Selects certificates by SNI host name. The handshake fails for a name without a certificate, because an untrusted
+//! fallback would train users to ignore browser warnings.
 
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -15,34 +15,35 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::proof;
 
-/// Why a Secret is of no use.
+/// Why a TLS Secret is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum BadSecret {
-    /// There is none.
-    #[error("there is no such Secret")]
+    /// The Secret does not exist.
+    #[error("the Secret does not exist")]
     Missing,
-    /// It has another form.
-    #[error("the Secret has no {0}")]
+    /// The Secret lacks a required key.
+    #[error("the Secret has no key {0}")]
     NoField(&'static str),
-    /// A text is not what it should be.
+    /// A value is not valid PEM.
     #[error("{0} is not valid PEM")]
     Pem(&'static str),
-    /// The key belongs to another certificate, or is of an unknown sort.
-    #[error("the key does not fit the certificate: {0}")]
+    /// The private key does not match the certificate, or its type is unsupported.
+    #[error("the private key does not match the certificate or is unsupported: {0}")]
     Key(rustls::Error),
 }
 
-/// The certificates of this moment.
+/// The certificates in use, by host.
 #[derive(Debug, Default)]
 pub struct Certificates {
     names: HashMap<String, Arc<CertifiedKey>>,
-    /// By what follows the first label.
+    /// Keyed by the domain after `*.`.
     wildcards: HashMap<String, Arc<CertifiedKey>>,
     any: Option<Arc<CertifiedKey>>,
 }
 
 impl Certificates {
-    /// Adds a certificate for a host, unless an older Ingress has named one for it.
+    /// Adds a certificate for a host, or the default for `None`. The first one added wins, so the oldest Ingress has
+    /// precedence.
     pub fn add(&mut self, host: Option<&str>, key: &Arc<CertifiedKey>) {
         match host {
             None => {
@@ -60,7 +61,7 @@ impl Certificates {
         }
     }
 
-    /// The certificate for a name that a client asks for, or for one that asks for none.
+    /// The certificate for an SNI name. Falls back to the default certificate, also for clients without SNI.
     #[must_use]
     pub fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {
         let Some(name) = name else {
@@ -73,28 +74,28 @@ impl Certificates {
     }
 }
 
-/// When a certificate is valid, in seconds since 1970; both ends count.
+/// The validity period of a certificate in Unix seconds. Both ends are inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Life {
-    /// The first moment.
+    /// The certificate's `notBefore` time.
     pub begin: i64,
-    /// The last one.
+    /// The certificate's `notAfter` time.
     pub end: i64,
 }
 
-/// What a moment is to a certificate.
+/// Whether a certificate is valid at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// It is not valid yet.
+    /// Not valid yet.
     NotYet,
-    /// It is valid.
+    /// Valid.
     Now,
-    /// It is not valid any more.
+    /// Expired.
     Over,
 }
 
 impl Life {
-    /// What a moment is to it.
+    /// Whether the certificate is valid at `now`.
     #[must_use]
     pub fn at(self, now: i64) -> Validity {
         if now < self.begin {
@@ -107,10 +108,10 @@ impl Life {
     }
 }
 
-/// Reads a TLS Secret's two texts, and when they are valid.
+/// Parses the PEM certificate chain and private key of a TLS Secret. Also returns the validity period.
 ///
 /// # Errors
-/// Why they never are of any use.
+/// [`BadSecret`] if either cannot be parsed or they do not match. Expiry is not checked.
 pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, Life), BadSecret> {
     let chain: Vec<_> = CertificateDer::pem_slice_iter(chain)
         .collect::<Result<_, _>>()
@@ -127,11 +128,11 @@ pub fn read_pair(chain: &[u8], key: &[u8]) -> Result<(CertifiedKey, Life), BadSe
     Ok((key.map_err(BadSecret::Key)?, life))
 }
 
-/// Gives each handshake the certificates of its moment.
+/// Selects the certificate for each handshake from the current set.
 #[derive(Debug, Default)]
 pub(crate) struct Resolver {
     certificates: RwLock<Arc<Certificates>>,
-    /// What authorities are shown that ask whose a host is.
+    /// Certificates for pending TLS-ALPN-01 challenges.
     proofs: RwLock<Certificates>,
 }
 
@@ -165,7 +166,7 @@ impl ResolvesServerCert for Resolver {
     }
 }
 
-/// TLS 1.2 and 1.3, HTTP/2 first.
+/// Builds the TLS acceptor: TLS 1.2 and 1.3, with HTTP/2 preferred in ALPN.
 pub(crate) fn acceptor(resolver: Arc<Resolver>) -> Result<TlsAcceptor, rustls::Error> {
     let mut config =
         rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))

@@ -1,5 +1,5 @@
-//! What is counted of a canary that is being judged, and beside it.
-//! Counts what the weight or the header decided about, and nothing that was refused before.
+//! Error and latency statistics of the canary and stable versions, for automatic canary analysis. Requests that were
+//! rejected before a version was chosen are not counted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use skiff_api::canary::{BUCKETS, Counts, Observed, bucket};
 use crate::live::Live;
 use crate::metrics::Version;
 
-/// Counts of an Ingress' canary, all of its routes together.
+/// The statistics of one Ingress's canary, summed over all of its routes.
 #[derive(Debug, Default)]
 pub(crate) struct Trial {
     stable: Tally,
@@ -34,7 +34,7 @@ impl Default for Tally {
 }
 
 impl Trial {
-    /// An answer's head was there after so long.
+    /// Records a response's status and the latency until its headers arrived.
     pub(crate) fn answered(&self, version: Version, code: StatusCode, after: Duration) {
         let tally = match version {
             Version::Stable => &self.stable,
@@ -61,7 +61,7 @@ impl Tally {
     }
 }
 
-/// All canaries that are being judged, with what was counted.
+/// The statistics of all canaries under analysis, for the report to the servers.
 pub(crate) fn observed(live: &Live) -> Vec<Observed> {
     let mut found = BTreeMap::new();
     for route in live.routes() {

@@ -1,5 +1,5 @@
-//! The endpoints of a backend as the gateway uses them: who gets the next request, which
-//! connections are kept, who is left out. One per backend, kept over changes of the table.
+//! The endpoints of a backend: load balancing, connection pools and ejection. There is one [`Upstream`] per backend,
+//! and it survives rebuilds of the routing table.
 
 mod demand;
 mod endpoint;
@@ -30,11 +30,11 @@ pub(crate) use link::{Driven, Link, Unsent};
 pub use resolve::{Protocol, Resolved, Trouble, resolve};
 pub(crate) use socket::{Places, Socket};
 
-/// How often an endpoint is chosen anew because the one chosen was retired meanwhile. Each time the
-/// endpoints have changed since the time before, so that more than a few is a mistake, not a race.
+/// Maximum attempts to pick an endpoint that was not removed concurrently. Each repeat requires another endpoint
+/// update, so reaching this limit indicates a bug.
 const PICKS_MAX: u32 = 8;
 
-/// A backend and its endpoints of this moment.
+/// A backend and its current endpoints.
 #[derive(Debug)]
 pub(crate) struct Upstream {
     pub(crate) backend: Backend,
@@ -48,12 +48,12 @@ pub(crate) struct Upstream {
 struct State {
     protocol: Protocol,
     endpoints: Vec<Arc<Endpoint>>,
-    /// Since when the oldest of them is one.
+    /// When the oldest endpoint was added.
     oldest: Tick,
     trouble: Option<Trouble>,
 }
 
-/// An endpoint that serves a request; counted for as long as this lives.
+/// A request's use of an endpoint. It counts toward the endpoint's load until dropped.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) endpoint: Arc<Endpoint>,
@@ -61,7 +61,7 @@ pub(crate) struct Lease {
 }
 
 impl Upstream {
-    /// Without endpoints until it has seen a catalog.
+    /// Creates an upstream without endpoints. `take_over` adds them.
     pub(crate) fn new(backend: Backend) -> Self {
         Self {
             backend,
@@ -71,8 +71,8 @@ impl Upstream {
         }
     }
 
-    /// Takes over what a catalog says. When this returns, no request goes to an endpoint that is
-    /// none any more, and kept connections to it are closed.
+    /// Updates the endpoints from the catalog. After this returns, removed endpoints get no new requests and their
+    /// pooled connections are closed.
     pub(crate) fn take_over(&self, catalog: &Catalog, workers: usize, now: Tick) {
         self.replace_endpoints(catalog, workers, now);
         let mut all = catalog
@@ -108,7 +108,7 @@ impl Upstream {
             let found = before.endpoints.iter().find(|one| one.address == *address);
             found.filter(|_| keeps).cloned()
         };
-        // Where nobody served before, everybody is equally new and nobody needs to be spared.
+        // Skip slow start if there were no endpoints before, because all of them are equally new.
         let since = if before.endpoints.is_empty() { 0 } else { now };
         let make = |address: &SocketAddr| Arc::new(Endpoint::new(*address, since, workers));
         let endpoints: Vec<_> = resolved
@@ -122,15 +122,15 @@ impl Upstream {
             .filter(|one| !endpoints.iter().any(|kept| Arc::ptr_eq(kept, one)));
         let gone: Vec<_> = gone.cloned().collect();
         let next = State::new(resolved.protocol, endpoints, trouble);
-        // Only then, so that whoever meets a retired one finds others.
+        // Publish the new state before retiring endpoints, so that a request that picked a retired one can pick again.
         self.set_state(next);
         for endpoint in &gone {
             endpoint.retire();
         }
     }
 
-    /// Closes kept connections: no route leads here any more. Requests that are on their way here
-    /// still find nobody.
+    /// Removes all endpoints and closes their pooled connections, once no route uses this backend. Requests that were
+    /// already routed here find no endpoint.
     pub(crate) fn retire(&self) {
         let before = self.state();
         self.set_state(State::empty());
@@ -139,28 +139,28 @@ impl Upstream {
         }
     }
 
-    /// Closes connections that were not used lately.
+    /// Closes pooled connections that have been idle too long.
     pub(crate) fn sweep(&self, now: Tick) {
         for endpoint in &self.state().endpoints {
             endpoint.sweep(now);
         }
     }
 
-    /// What its endpoints speak.
+    /// The protocol of the endpoints.
     pub(crate) fn protocol(&self) -> Protocol {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         state.protocol
     }
 
-    /// Whether an endpoint is one of these.
+    /// Whether a session cookie refers to one of this backend's endpoints.
     pub(crate) fn has(&self, endpoint: Again) -> bool {
         let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
         let mut all = state.endpoints.iter();
         all.any(|one| endpoint.names(one.address))
     }
 
-    /// Chooses an endpoint for a request: of now, where new ones are spared for so long. It is the one
-    /// that was asked for again, unless that is gone or fails.
+    /// Picks an endpoint for a request. Prefers the one that `again` selects, unless it is removed, ejected or equal to
+    /// `avoid`.
     pub(crate) fn pick(
         &self,
         (now, slow_start): (Tick, Tick),
@@ -168,7 +168,7 @@ impl Upstream {
         again: Option<Again>,
     ) -> Result<Lease, Trouble> {
         for _ in 0..PICKS_MAX {
-            // Held rather than cloned: all workers would count the same clones.
+            // Hold the read lock instead of cloning the `Arc`, whose reference count all workers would contend on.
             let state = self.state.read().unwrap_or_else(PoisonError::into_inner);
             let at = |index: usize| match state.endpoints.get(index) {
                 Some(endpoint) => endpoint.load(),
@@ -198,7 +198,7 @@ impl Upstream {
                 endpoint: Arc::clone(endpoint),
                 protocol: state.protocol,
             };
-            // It may have been retired since it was read; then the state is another one by now.
+            // If the endpoint was retired concurrently, a newer state exists. Pick again from that.
             if !lease.endpoint.is_retired() {
                 return Ok(lease);
             }
@@ -206,7 +206,7 @@ impl Upstream {
         Err(Trouble::NoEndpoints)
     }
 
-    /// Tells how a request ended.
+    /// Records the outcome of a request, which may eject the endpoint.
     pub(crate) fn ended(&self, lease: &Lease, ending: Ending, now: Tick) {
         lease.endpoint.ended(ending, now, || {
             let state = self.state();
@@ -217,17 +217,17 @@ impl Upstream {
         });
     }
 
-    /// A request came: a part of a retry is earned.
+    /// Adds one request's share to the retry budget.
     pub(crate) fn earn_retry(&self) {
         let earn = |saved| {
             let more = Budget::from_saved(saved).earn().saved();
-            // It is full most of the time; then nothing is written.
+            // The budget is usually full. Skip the atomic write in that case.
             (more != saved).then_some(more)
         };
         self.change_budget(earn);
     }
 
-    /// Takes a retry out of the budget, if one is in it.
+    /// Takes one retry from the budget. Returns `false` if the budget is exhausted.
     pub(crate) fn spend_retry(&self) -> bool {
         self.change_budget(|saved| Budget::from_saved(saved).spend().map(Budget::saved))
     }
@@ -237,7 +237,7 @@ impl Upstream {
         self.retries.fetch_update(order, order, change).is_ok()
     }
 
-    /// Addresses, and whether each is left out.
+    /// For each endpoint: its address, its requests in flight, and whether it is ejected.
     pub(crate) fn endpoints(&self, now: Tick) -> Vec<(SocketAddr, u32, bool)> {
         let state = self.state();
         let all = state.endpoints.iter().map(|endpoint| {

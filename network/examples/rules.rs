@@ -1,5 +1,5 @@
-//! Measures what a change of endpoints costs: a thousand services of ten endpoints in a network
-//! namespace of its own, the real `nft`, one endpoint changed again and again. Needs root.
+//! Benchmarks an endpoint update: loads 1,000 services of 10 endpoints into a private network
+//! namespace with the real `nft`, then changes one endpoint at a time. Needs root.
 //!
 //! ```sh
 //! cargo run --release -p skiff-network --example rules
@@ -8,7 +8,7 @@
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,
-    reason = "a measurement: it prints, and stops where something is not as it must be"
+    reason = "a benchmark prints its results and panics on any error"
 )]
 
 use std::fs::File;
@@ -41,7 +41,7 @@ fn main() {
     });
     let done = work.join();
     ip(&["netns", "del", &space]);
-    assert!(done.is_ok(), "the measurement failed");
+    assert!(done.is_ok(), "the benchmark failed");
 }
 
 async fn measure() {
@@ -91,17 +91,17 @@ async fn measure() {
     let at = |part: usize| times.get(CHANGES * part / 100).copied().unwrap_or_default();
     println!("one endpoint changed: p50 {:?}, p99 {:?}", at(50), at(99));
     let each = (cpu() - before) / u32::try_from(CHANGES).unwrap();
-    println!("CPU for each, with nft: {each:?}");
+    println!("CPU per change, including nft: {each:?}");
     keeping.abort();
 }
 
-/// What this process and those that it waited for have used.
+/// CPU time used by this process and its reaped children.
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let fields: Vec<&str> = stat.split(' ').collect();
     let ticks = fields.get(13..17).unwrap_or_default().iter();
     let ticks: u64 = ticks.map(|field| field.parse::<u64>().unwrap()).sum();
-    // A tick is a hundredth of a second on every machine that Linux runs on today.
+    // `USER_HZ` is 100 on all current Linux platforms.
     Duration::from_millis(ticks * 10)
 }
 

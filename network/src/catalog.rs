@@ -1,5 +1,5 @@
-//! What a node knows of services: a parsed, immutable view of the objects that the servers keep.
-//! Pure. Cheap to clone, and cheap to compare with the one before.
+//! A node's parsed, immutable view of Services, EndpointSlices and Nodes. Pure. Cheap to clone and to compare with an
+//! earlier version.
 
 mod read;
 mod snapshot;
@@ -19,7 +19,7 @@ use skiff_client::Event;
 
 pub use self::snapshot::Snapshot;
 
-/// Which service: its namespace and name.
+/// The namespace and name of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServiceKey {
     /// The namespace.
@@ -29,7 +29,7 @@ pub struct ServiceKey {
 }
 
 impl ServiceKey {
-    /// A service by namespace and name.
+    /// Creates a key from a namespace and a name.
     #[must_use]
     pub fn new(namespace: &str, name: &str) -> Self {
         Self {
@@ -39,7 +39,7 @@ impl ServiceKey {
     }
 }
 
-/// As people write it: `shop/cart`.
+/// Formats as `shop/cart`.
 impl fmt::Display for ServiceKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.namespace, self.name)
@@ -51,7 +51,7 @@ impl fmt::Display for ServiceKey {
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub enum Protocol {
-    /// TCP, which is meant where nothing is said.
+    /// TCP, the default.
     #[default]
     Tcp,
     /// UDP.
@@ -61,7 +61,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// In lower case, as nftables and DNS write it.
+    /// The lower-case name, as used in nftables rules and SRV records.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -75,64 +75,63 @@ impl Protocol {
 /// How a service is reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Reach {
-    /// At addresses of its own inside the cluster, the main one first.
+    /// Through its cluster IPs, the primary one first.
     ClusterIp(Vec<IpAddr>),
-    /// Headless: its name leads to the endpoints themselves.
+    /// Headless: its DNS name resolves to the endpoints.
     Endpoints,
-    /// Its name is another name (`ExternalName`).
+    /// `ExternalName`: its DNS name is an alias for this name.
     Name(Arc<str>),
 }
 
-/// A service.
+/// A parsed Service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Service {
-    /// Which.
+    /// Its namespace and name.
     pub key: ServiceKey,
     /// How it is reached inside the cluster.
     pub reach: Reach,
-    /// Addresses outside that lead to it as well: `externalIPs`, and the ingress addresses of a
-    /// LoadBalancer's status.
+    /// Its external addresses: `externalIPs` and the ingress addresses in a LoadBalancer's status.
     pub external_ips: Vec<IpAddr>,
     /// Its ports.
     pub ports: Vec<Port>,
-    /// `sessionAffinity: ClientIP`: how long a client stays with its endpoint.
+    /// The timeout of `sessionAffinity: ClientIP`, if enabled.
     pub affinity: Option<Duration>,
-    /// `internalTrafficPolicy: Local`: from a node only to endpoints of that node.
+    /// `internalTrafficPolicy: Local`: cluster traffic goes only to endpoints on the client's node.
     pub internal_local: bool,
-    /// `externalTrafficPolicy: Local`: from outside only to endpoints of the node that was reached,
-    /// and the client's address is kept.
+    /// `externalTrafficPolicy: Local`: external traffic goes only to endpoints on the receiving node, and keeps its
+    /// source address.
     pub external_local: bool,
-    /// `publishNotReadyAddresses`: names lead to endpoints that are not ready too.
+    /// `publishNotReadyAddresses`: DNS also returns endpoints that are not ready.
     pub publish_not_ready: bool,
 }
 
 /// A port of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
-    /// Its name; empty where the service has only one.
+    /// The port's name. May be empty if the service has only one port.
     pub name: Arc<str>,
-    /// Its transport.
+    /// The transport protocol.
     pub protocol: Protocol,
-    /// Its number at the service's addresses.
+    /// The port number on the service's addresses.
     pub port: u16,
-    /// Its number at every node's addresses, if it has one there.
+    /// The node port, if any.
     pub node_port: Option<u16>,
-    /// `appProtocol`: what is spoken there, `kubernetes.io/h2c` for instance.
+    /// `appProtocol`, for example `kubernetes.io/h2c`.
     pub app_protocol: Option<Arc<str>>,
 }
 
-/// Some endpoints of a service: an EndpointSlice.
+/// A parsed EndpointSlice.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice {
     /// The slice's own namespace and name.
     pub key: ServiceKey,
-    /// Whose endpoints.
+    /// The service that the slice belongs to.
     pub service: ServiceKey,
-    /// Their ports: of each endpoint all of them.
+    /// The ports, which apply to every endpoint.
     pub ports: Vec<SlicePort>,
     /// The endpoints.
     pub endpoints: Vec<Endpoint>,
-    /// The write that made it so.
+    /// The slice's `resourceVersion`.
     #[serde(skip)]
     pub revision: Revision,
 }
@@ -140,107 +139,108 @@ pub struct Slice {
 /// A port of a slice's endpoints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlicePort {
-    /// The name of the service's port that leads here.
+    /// The name of the corresponding service port.
     pub name: Arc<str>,
-    /// Its transport.
+    /// The transport protocol.
     pub protocol: Protocol,
-    /// Its number at the endpoint.
+    /// The port number on the endpoints.
     pub port: u16,
 }
 
-/// One endpoint: a pod, mostly.
+/// One endpoint, usually a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Its address. Slices of names instead of addresses are left out.
+    /// Its IP address. FQDN endpoints are ignored.
     pub address: IpAddr,
-    /// Ready, as the slice says it: with `publishNotReadyAddresses` so is a pod on its way out.
+    /// The `ready` condition. With `publishNotReadyAddresses` it is true even for a terminating pod.
     pub ready: bool,
-    /// Can serve, though it may be on its way out.
+    /// The `serving` condition: the pod passes its readiness checks, even if it is terminating.
     pub serving: bool,
-    /// On its way out.
+    /// The `terminating` condition.
     pub terminating: bool,
-    /// The node that it is on.
+    /// The node that the endpoint runs on.
     pub node: Option<Arc<str>>,
-    /// Its own name below the service's, if it has one.
+    /// Its hostname, which forms a DNS name under the service's name.
     pub hostname: Option<Arc<str>>,
-    /// The uid of the pod behind it, if it is one.
+    /// The pod's UID, if the endpoint is a pod.
     pub pod_uid: Option<Arc<str>>,
-    /// The name of the pod behind it, if it is one.
+    /// The pod's name, if the endpoint is a pod.
     pub pod_name: Option<Arc<str>>,
 }
 
 impl Endpoint {
-    /// Whether it may get new connections. A pod on its way out may not, even if its service
-    /// publishes it whatever it is: its containers are about to be told to stop.
+    /// Whether the endpoint may receive new connections. A terminating pod may not, even with
+    /// `publishNotReadyAddresses`, because its containers are about to be stopped.
     #[must_use]
     pub const fn takes_new(&self) -> bool {
         self.ready && !self.terminating
     }
 }
 
-/// One address and port that serves a service's port.
+/// An address and port that serves a service port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Backend {
-    /// Its address.
+    /// The endpoint's address.
     pub address: IpAddr,
-    /// Its port.
+    /// The endpoint's port.
     pub port: u16,
-    /// The node that it is on.
+    /// The node that the endpoint runs on.
     pub node: Option<Arc<str>>,
-    /// The name of the pod behind it, if it is one.
+    /// The pod's name, if the endpoint is a pod.
     pub pod_name: Option<Arc<str>>,
 }
 
-/// A node, as far as its pods are to be reached.
+/// The fields of a Node that are needed to reach its pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: Arc<str>,
-    /// Its own address (`InternalIP`).
+    /// The node's `InternalIP`.
     pub address: Option<IpAddr>,
-    /// The range that its pods' addresses are taken from, `10.42.3.0/24`.
+    /// The node's pod CIDR, such as `10.42.3.0/24`.
     pub pod_cidr: Option<Cidr>,
-    /// How it takes packets for its pods: the annotations with this prefix, without it.
+    /// The annotations that start with [`ANNOTATION_PREFIX`], with the prefix removed. They say how to route to the
+    /// node's pods.
     pub annotations: Vec<(Arc<str>, Arc<str>)>,
-    /// The address of its network probe, while that should answer: the node announces one, is ready,
+    /// The address of the node's network probe. Set only if the probe should respond: the node announces one, is ready,
     /// and its agent is not restarting.
     #[serde(skip)]
     pub probe: Option<Ipv4Addr>,
 }
 
-/// What annotations of nodes that are about the network begin with.
+/// The prefix of the network annotations on Nodes.
 pub const ANNOTATION_PREFIX: &str = "network.skiff.io/";
 
-/// A range of addresses.
+/// An IP address range in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cidr {
-    /// Its first address.
+    /// The first address of the range.
     pub address: IpAddr,
-    /// How many leading bits all its addresses share.
+    /// The prefix length in bits.
     pub prefix: u8,
 }
 
-/// Everything that is known, as of one moment.
+/// All services, endpoints and nodes at one point in time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Catalog {
     services: OrdMap<ServiceKey, Arc<Service>>,
-    /// By service, then by the slice's name.
+    /// Keyed by service, then by slice name.
     slices: OrdMap<(ServiceKey, Arc<str>), Arc<Slice>>,
     nodes: OrdMap<Arc<str>, Arc<Node>>,
-    /// Whether everything there was has been listed once.
+    /// Whether the initial list of every kind has been received.
     pub synced: bool,
-    /// All changes of endpoints up to this revision are in it.
+    /// The catalog includes all endpoint changes up to this revision.
     pub revision: Revision,
 }
 
 impl Catalog {
-    /// Takes in what a watch tells of services, slices or nodes. What can't be understood is left
-    /// out and told in the log: one odd object must not stop the others.
+    /// Applies a watch event for a Service, EndpointSlice or Node. An object that cannot be parsed is logged and
+    /// skipped, so that it does not affect the others.
     pub fn apply(&mut self, kind: Kind, event: Event) {
         read::apply(self, kind, event);
     }
 
-    /// A service.
+    /// Looks up a service.
     #[must_use]
     pub fn service(&self, key: &ServiceKey) -> Option<&Arc<Service>> {
         self.services.get(key)
@@ -289,7 +289,7 @@ impl Catalog {
         all.map(|(_, node)| node)
     }
 
-    /// A node.
+    /// Looks up a node.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<&Arc<Node>> {
         self.nodes.get(name)
@@ -312,8 +312,8 @@ impl Catalog {
         services.chain(slices).collect()
     }
 
-    /// Who serves a port of a service now, sorted and without repetition: those that are ready and
-    /// stay; if there are none, those on their way out that still serve.
+    /// The sorted, distinct backends of a service port. These are the ready, non-terminating endpoints or, if there are
+    /// none, the terminating ones that still serve.
     #[must_use]
     pub fn backends(&self, service: &ServiceKey, port: &Port) -> Vec<Backend> {
         let ready = self.pick(service, port, Endpoint::takes_new);
@@ -325,7 +325,7 @@ impl Catalog {
         })
     }
 
-    /// Who serves a port of a service on one node, by the same preference among that node's own.
+    /// Like [`Self::backends`], but considers only the endpoints on `node`.
     #[must_use]
     pub fn backends_on(&self, node: &str, service: &ServiceKey, port: &Port) -> Vec<Backend> {
         let here = |endpoint: &Endpoint| endpoint.node.as_deref() == Some(node);
@@ -364,8 +364,8 @@ impl Catalog {
         found
     }
 
-    /// Whether a pod is an endpoint anywhere, and whether any of that may still bring it new
-    /// connections; with the revision as of which everybody must have seen that none may.
+    /// Whether a terminating pod is still an endpoint that receives new connections. If not, includes the revision that
+    /// every node must apply before the pod can stop.
     #[must_use]
     pub fn leaving(&self, namespace: &str, pod_uid: &str) -> Leaving {
         let mut last: Option<Revision> = None;
@@ -392,13 +392,13 @@ impl Catalog {
     }
 }
 
-/// How far the end of an endpoint has come.
+/// How far a pod's removal from its services has progressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leaving {
-    /// The pod is nobody's endpoint.
+    /// The pod is in no EndpointSlice.
     NoEndpoint,
-    /// Some slice still sends it new connections.
+    /// Some slice still directs new connections to the pod.
     StillWanted,
-    /// No slice sends it any since this revision.
+    /// As of this revision, no slice directs new connections to the pod.
     SeenAt(Revision),
 }

@@ -1,9 +1,9 @@
-//! Checks that the pod network works: packets reach other nodes' pods, and pods get DNS answers.
+//! Checks that the pod network works: packets reach other nodes' pods, and pods get DNS responses.
 //!
-//! Each node has a [`Probe`]: a network namespace on the pod bridge, attached as a pod is, with no process
-//! in it. Probes ping each other and query their node's DNS server. [`Monitor`] chooses the peers of
-//! each round and turns the replies into a [`Verdict`]; it is pure. No packet is delivered to a pod, so
-//! pods and their NetworkPolicies have no influence on the result.
+//! Each node has a [`Probe`]: a network namespace without processes, attached to the pod bridge like a pod. Probes ping
+//! each other and query their node's DNS server. [`Monitor`] is pure: it chooses the peers of each round and turns the
+//! replies into a [`Verdict`]. No packet is delivered to a pod, so pods and their NetworkPolicies do not affect the
+//! result.
 
 mod fault;
 mod monitor;
@@ -20,14 +20,15 @@ pub use self::monitor::Monitor;
 pub use self::probe::{Probe, ProbeError};
 use crate::catalog::Cidr;
 
-/// The type of the entry in a Node's `status.addresses` that announces its probe. Older agents overwrite
-/// that list, so a downgraded node stops announcing one.
+/// The type of the entry in a Node's `status.addresses` that announces its probe. Older agents overwrite that list, so
+/// a downgraded node stops announcing a probe.
 pub const ADDRESS_TYPE: &str = "PodNetworkProbe";
 
-/// The smallest range that has an address to spare for a probe.
+/// Prefix length of the smallest pod CIDR that can spare an address for a probe.
 const PREFIX_MAX: u8 = 28;
 
-/// The address of a node's probe: the last usable one of its range. Docker assigns the lowest free address.
+/// The address of a node's probe: the last usable one in its pod CIDR. Docker assigns the lowest free address, so the
+/// two do not collide.
 #[must_use]
 pub fn probe_address(range: Cidr) -> Option<Ipv4Addr> {
     let IpAddr::V4(first) = range.address else {
@@ -44,13 +45,13 @@ pub struct Target {
     pub node: Arc<str>,
     /// The address of its probe.
     pub probe: Ipv4Addr,
-    /// Addresses that its pods probably have. An unused one does no harm.
+    /// Two addresses that the node's pods probably use. An unused address does no harm.
     pub pods: [Ipv4Addr; 2],
-    /// Whether it runs on this machine.
+    /// Whether the node runs on this machine.
     pub same_host: bool,
 }
 
-/// Which packets to a [`Target`] were answered.
+/// Which pings to a [`Target`] got a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PeerReplies {
     /// A small ping to its probe.
@@ -59,33 +60,33 @@ pub struct PeerReplies {
     pub large: bool,
     /// A ping to its probe whose TTL expires on the peer's host, as in traceroute.
     pub host: bool,
-    /// The same to all of [`Target::pods`]. These pass Docker's per-container `PREROUTING` rules, and
-    /// expire before the `FORWARD` hook, where NetworkPolicies apply.
+    /// Such expiring pings to all of [`Target::pods`]. They pass Docker's per-container `PREROUTING` rules, and expire
+    /// before the `FORWARD` hook, where NetworkPolicies apply.
     pub pods: bool,
 }
 
-/// Who got an answer from the node's DNS server.
+/// Which queries to the node's DNS server got a response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DnsReplies {
-    /// The probe, over the pod bridge.
+    /// The query from the probe, over the pod bridge.
     pub probe: bool,
-    /// The host itself. It asks only after the probe got no answer.
+    /// The query from the host. It is sent only if the probe's query got no response.
     pub host: bool,
 }
 
 /// The result of the checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is none yet.
+    /// No result yet.
     #[default]
     Pending,
-    /// The checks cannot run on this node, and why.
+    /// The checks cannot run on this node, for this reason.
     Unavailable(String),
     /// No check fails.
     Passed,
     /// Some check has failed for several rounds.
     Failed {
-        /// The first fault, as the reason of a condition.
+        /// The first fault, as a condition reason.
         reason: &'static str,
         /// All faults, each with its likely cause and its remedy.
         message: String,

@@ -1,16 +1,16 @@
-//! The cluster's names: what pods ask the resolver of their node.
+//! Cluster DNS: the server that each node runs for its pods.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`records`] | services and endpoints as far as names need them; nothing secret |
-//! | [`answer`] | pure: records and a question in, an answer out, or "ask upstream" |
-//! | [`wire`] | packets in, packets out: sizes, truncation, what cannot be read |
-//! | [`resolv_conf`] | the file that says whom to ask |
-//! | [`upstream`], [`cache`], `turns` | names that are not the cluster's; who may ask for them |
-//! | [`server`] | the loops on the sockets |
-//! | [`feed`], [`process`] | the process that answers, and what it is told by the agent |
+//! | [`records`] | the service and endpoint data that DNS needs; no secrets |
+//! | [`answer`] | pure: answers a query from the records, or decides to forward it |
+//! | [`wire`] | parses and encodes packets: size limits, truncation, malformed input |
+//! | [`resolv_conf`] | reads and writes `resolv.conf` |
+//! | [`upstream`], [`cache`], `slots` | forwarding of external names, with a cache and per-client limits |
+//! | [`server`] | the UDP and TCP loops |
+//! | [`feed`], [`process`] | the DNS server process, and the agent's updates to it |
 //!
-//! A name of the cluster is answered from memory and never asked upstream, whether it exists or not.
+//! Cluster names are answered from memory and never forwarded, even if they do not exist.
 
 pub mod answer;
 mod cache;
@@ -33,17 +33,16 @@ use std::net::IpAddr;
 
 use crate::catalog::Cidr;
 
-/// How long an answer about the cluster may be kept, in seconds: an address that went away is
-/// forgotten by everybody after this.
+/// TTL of cluster records in seconds. Clients stop using a removed address within this time.
 pub const TTL: u32 = 5;
 
-/// What the answers depend on beside the records.
+/// The DNS server's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The cluster's domain in lower case, `cluster.local`.
     pub domain: String,
-    /// The address that the resolver answers at; it is the address of the zone's name server.
+    /// The address that the DNS server listens on. Also the address of the zone's name server.
     pub address: IpAddr,
-    /// The ranges of services and pods: which addresses have no name is known here, not upstream.
+    /// The service and pod ranges. Reverse lookups in them are never forwarded.
     pub ranges: Vec<Cidr>,
 }

@@ -1,5 +1,5 @@
-//! Keeps a catalog by watching services, slices and nodes. Losing the servers leaves the catalog as
-//! it was; whoever reads it goes on with that.
+//! Maintains a [`Catalog`] by watching Services, EndpointSlices and Nodes. While the servers are unreachable, readers
+//! keep using the last catalog.
 
 use std::sync::Arc;
 
@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::catalog::Catalog;
 
-/// What a catalog is made of.
+/// The kinds in a catalog.
 const KINDS: [Kind; 3] = [Kind::Service, Kind::EndpointSlice, Kind::Node];
 
-/// Events that wait to be taken in; a watch that is faster waits.
+/// Capacity of the queue of watch events. When it is full, the watches wait.
 const QUEUE: usize = 256;
 
-/// Keeps the catalog for as long as it is polled. Readers see it only once all kinds are listed;
-/// several events that come together are shown as one change.
+/// Publishes the catalog in `shown` until the future is dropped. Nothing is published until all kinds have been listed.
+/// Events that arrive together are published as one update.
 pub async fn follow(client: Client, shown: watch::Sender<Arc<Catalog>>) {
     let (tell, mut told) = mpsc::channel(QUEUE);
     let mut watches = JoinSet::new();
@@ -57,11 +57,11 @@ async fn watch_kind(client: Client, kind: Kind, tell: mpsc::Sender<(Kind, Event)
                 }
             }
             Err(error) if failing || error.is_unauthorized() => {
-                tracing::debug!(%kind, %error, "still cannot watch")
+                tracing::debug!(%kind, %error, "watch is still failing")
             }
             Err(error) => {
                 failing = true;
-                tracing::warn!(%kind, %error, "cannot watch; will retry");
+                tracing::warn!(%kind, %error, "watch failed; will retry");
             }
         }
     }

@@ -13,11 +13,11 @@ const ICMP_HEADER: usize = 8;
 pub(crate) struct Reply {
     pub(crate) id: u16,
     pub(crate) sequence: u16,
-    /// A router reports that the TTL expired; otherwise the destination has answered.
+    /// True for "time exceeded" from a router, false for an echo reply from the destination.
     pub(crate) expired: bool,
 }
 
-/// An echo request that makes an IP packet of `size` bytes.
+/// Builds an echo request whose IP packet is `size` bytes long.
 pub(crate) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
     let kind = u16::from_be_bytes([ECHO_REQUEST, 0]);
     // The payload is zeros, which add nothing to the one's complement sum.
@@ -30,7 +30,7 @@ pub(crate) fn request(id: u16, sequence: u16, size: usize) -> Vec<u8> {
     packet
 }
 
-/// Parses an IP packet from a raw ICMP socket; its end may be cut off.
+/// Parses an IP packet from a raw ICMP socket. The packet may be truncated after its headers.
 pub(crate) fn reply(packet: &[u8]) -> Option<Reply> {
     let icmp = payload(packet)?;
     let (echo, expired) = match icmp {

@@ -1,18 +1,18 @@
-//! The network of a node: what is known of services and where they run, and what follows from it —
-//! packet rules, routes, names. The gateway reads the same catalog.
+//! Node networking: a catalog of services and endpoints, and the nftables rules, routes and DNS records derived from
+//! it. The gateway reads the same catalog.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`catalog`] | pure: services, their endpoints, nodes, as of one revision |
-//! | [`check`] | checks that pod traffic reaches other nodes and that DNS answers |
-//! | [`dns`] | names: the resolver of each node, and the process that it is |
-//! | [`follow`] | keeps a catalog by watching the servers |
-//! | [`ping`] | ICMP echo, to check that addresses still answer |
-//! | [`routes`] | routes to other nodes' pods: pure plan and diff, and a doer by netlink |
-//! | [`rules`] | the packet rules of a node: what they should be, and keeping the kernel at it |
+//! | [`catalog`] | pure: services, endpoints and nodes at one revision |
+//! | [`check`] | checks that pod traffic reaches other nodes and that DNS works |
+//! | [`dns`] | each node's DNS server |
+//! | [`follow`] | maintains the catalog by watching the API |
+//! | [`ping`] | ICMP echo, to check that addresses are still reachable |
+//! | [`routes`] | routes to other nodes' pods, applied through netlink |
+//! | [`rules`] | the node's nftables rules: computes them and keeps the kernel in sync |
 //!
-//! Deciding is pure: catalog in, rules, routes or answers out. Losing the servers changes nothing:
-//! what was known last goes on being served.
+//! Rules, routes and DNS responses are pure functions of the catalog. If the servers are unreachable, the last known
+//! state stays in effect.
 
 pub mod catalog;
 pub mod check;

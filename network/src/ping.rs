@@ -1,4 +1,4 @@
-//! ICMP echo to several addresses at once. A pod's kernel answers it whether or not the pod has ports.
+//! Pings several addresses at once. A pod's kernel replies even if the pod has no open ports.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,13 +11,13 @@ use tokio::time::timeout;
 
 use crate::icmp;
 
-/// Requests to an address that does not answer, spread over the time limit.
+/// Maximum pings per address, spread over the time limit.
 const ATTEMPTS: u32 = 2;
 
 /// The identifier and sequence number of a request, which its reply repeats.
 type Token = (u16, u16);
 
-/// Returns the addresses that answer within `limit`, as soon as all have.
+/// Returns the addresses that reply within `limit`. Returns early once all have replied.
 ///
 /// # Errors
 /// The process may not open a raw socket, or the socket fails.
@@ -32,14 +32,14 @@ pub async fn ping(
         flags,
         Some(ipproto::ICMP),
     )?;
-    // A raw socket takes the same system calls as a UDP socket.
+    // A raw socket uses the same system calls as a UDP socket, so tokio's `UdpSocket` can drive it.
     let socket = UdpSocket::from_std(raw.into())?;
     let token: Token = rand::random();
     let (request, mut silent) = (icmp::request(token.0, token.1, 0), addresses.clone());
     for _ in 0..ATTEMPTS {
         let attempt = async {
             for address in &silent {
-                // An address without a route does not answer.
+                // Ignore send errors: an address without a route simply gets no reply.
                 socket.send_to(&request, (*address, 0)).await.ok();
             }
             let mut packet = [0; 128];

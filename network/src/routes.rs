@@ -1,10 +1,8 @@
-//! Routes to other nodes' pods: straight to the node where both are on one link, else through a
-//! VXLAN device.
+//! Routes to other nodes' pods: directly if both nodes are on the same link, otherwise through a VXLAN device.
 //!
-//! [`plan`](plan::plan) decides from the nodes and the links of this machine, [`diff`](diff::diff)
-//! compares with what the kernel has, [`Kernel`] does it by netlink. Only what is ours is touched:
-//! routes that carry [`PROTOCOL`] and the cluster's mark, wherever they lead, and one device, named
-//! after the cluster. Agents that share a machine plan the same, so they do not disturb each other.
+//! A pure function computes the desired routes, [`diff`](diff::diff) compares them with the kernel's, and [`Kernel`]
+//! applies the changes through netlink. Only routes with [`PROTOCOL`] and the cluster's mark, and the cluster's own
+//! VXLAN device, are ever changed. Agents on the same machine compute the same routes, so they do not conflict.
 
 pub mod diff;
 mod keep;
@@ -22,37 +20,36 @@ pub use netlink::{Kernel, KernelError, Step as KernelStep};
 
 use crate::catalog::Cidr;
 
-/// Marks our routes, as `ip route` shows it: `proto 91`. Among the numbers that nobody has claimed
-/// in iproute2's `rt_protos`.
+/// The routing protocol number of Skiff's routes, shown by `ip route` as `proto 91`. It is unassigned in iproute2's
+/// `rt_protos`.
 pub const PROTOCOL: u8 = 0x5b;
 
-/// The UDP port of VXLAN packets: the kernel's own default, and Flannel's. Not 4789, which Docker
-/// Swarm takes for its overlay networks.
+/// The VXLAN UDP port: the default of the kernel and of Flannel. Docker Swarm uses 4789 for its overlay networks.
 pub const VXLAN_PORT: u16 = 8472;
 
-/// What VXLAN puts around a packet, in bytes: IPv4 20, UDP 8, VXLAN 8, Ethernet 14.
+/// VXLAN overhead over IPv4, in bytes: IPv4 20, UDP 8, VXLAN 8, Ethernet 14.
 const OVERHEAD_V4: u32 = 50;
 
-/// The same in IPv6, whose header has 40.
+/// VXLAN overhead over IPv6, whose header has 40 bytes.
 const OVERHEAD_V6: u32 = 70;
 
-/// What pods' links carry where the node's own link is not known: Ethernet's.
+/// The MTU assumed if that of the node's interface is unknown.
 pub const MTU_DEFAULT: u32 = 1500;
 
 /// How packets get to other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mode {
-    /// Straight to nodes on the same link, through VXLAN to all others.
+    /// Direct routes to nodes on the same link, VXLAN to all others.
     #[default]
     Auto,
-    /// Straight to the node; those on other links can't be reached.
+    /// Direct routes only. Nodes on other links are unreachable.
     Direct,
     /// Through VXLAN to all nodes.
     Vxlan,
 }
 
 impl Mode {
-    /// As flags and annotations write it.
+    /// The name used in flags and annotations.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -62,10 +59,9 @@ impl Mode {
         }
     }
 
-    /// The largest packet that pods may send, where the node's own link carries `link` bytes.
+    /// The pod MTU on a node whose interface has the MTU `link`.
     ///
-    /// With `auto` that is the link's own: to nodes behind VXLAN the kernel tells senders of the
-    /// smaller size, as any router does.
+    /// With `auto` it equals the interface's MTU. For nodes behind VXLAN, path MTU discovery finds the smaller size.
     #[must_use]
     pub fn mtu(self, link: u32, address: Option<IpAddr>) -> u32 {
         match self {
@@ -81,9 +77,9 @@ impl fmt::Display for Mode {
     }
 }
 
-/// Why a text is no mode.
+/// The error for an invalid network mode.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no way to reach other nodes; expected auto, direct or vxlan")]
+#[error("invalid network mode {0:?}; expected auto, direct or vxlan")]
 pub struct NotMode(String);
 
 impl FromStr for Mode {
@@ -103,18 +99,18 @@ fn overhead(address: Option<IpAddr>) -> u32 {
     }
 }
 
-/// An Ethernet address.
+/// A MAC address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mac(pub [u8; 6]);
 
 impl Mac {
-    /// The address of the VXLAN device of a node with that address: locally administered, so it is
-    /// nobody's hardware, and the same after every start.
+    /// The MAC address of a node's VXLAN device, derived from the node's IP address so that it is stable. It is locally
+    /// administered, so it cannot collide with hardware.
     #[must_use]
     pub fn of(address: IpAddr) -> Self {
         let [a, b, c, d] = match address {
             IpAddr::V4(v4) => v4.octets(),
-            // The half of the address that tells the machines of a network apart, folded.
+            // Fold the 64-bit interface ID, which distinguishes hosts on a network, into four bytes.
             IpAddr::V6(v6) => {
                 let [.., e, f, g, h, i, j, k, l] = v6.octets();
                 [e ^ i, f ^ j, g ^ k, h ^ l]
@@ -131,9 +127,9 @@ impl fmt::Display for Mac {
     }
 }
 
-/// Why a text is no Ethernet address.
+/// The error for an invalid MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no Ethernet address")]
+#[error("{0:?} is not a valid MAC address")]
 pub struct NotMac(String);
 
 impl FromStr for Mac {
@@ -147,15 +143,15 @@ impl FromStr for Mac {
     }
 }
 
-/// A cluster's VXLAN network: two clusters may meet on one machine.
+/// A cluster's VXLAN network. Each cluster has its own, because two clusters may share a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Overlay {
-    /// Its number, 24 bits, not 0.
+    /// The VXLAN network identifier: 24 bits, never zero.
     pub vni: u32,
 }
 
 impl Overlay {
-    /// The network of the cluster with that name, `skiff-a1b2c3`: its digits are the number.
+    /// The network of the cluster with this instance name. The hexadecimal suffix of `skiff-a1b2c3` is the VNI.
     #[must_use]
     pub fn of(instance: &str) -> Self {
         let digits = instance.rsplit('-').next().unwrap_or_default();
@@ -163,58 +159,58 @@ impl Overlay {
         Self { vni: vni.max(1) }
     }
 
-    /// The device's name: at most 15 letters.
+    /// The name of the VXLAN device. It fits the kernel's limit of 15 characters.
     #[must_use]
     pub fn device(self) -> String {
         format!("skvx{:06x}", self.vni)
     }
 }
 
-/// Which routes of [`PROTOCOL`] are this cluster's: those that carry its mark.
+/// Selects the routes of [`PROTOCOL`] that belong to this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The cluster's network, whose number is the mark.
+    /// The cluster's VXLAN network. Its VNI is the mark on the routes.
     pub overlay: Overlay,
-    /// The addresses of all pods of the cluster.
+    /// The cluster's pod CIDR.
     pub pods: Cidr,
-    /// What of the routes without a mark is ours, too.
+    /// Which unmarked routes also belong to this cluster.
     pub unmarked: Unmarked,
 }
 
-/// Routes that an agent of an older release has made: it marked none.
+/// Which unmarked routes to treat as this cluster's. Agents of older releases did not mark their routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unmarked {
-    /// Those that lead to pods of the cluster.
+    /// Those into the cluster's pod CIDR.
     ToPods,
-    /// All: it also made routes to anywhere else, if a Node said so.
+    /// All of them. Older agents added a route to any range that a Node claimed.
     All,
 }
 
-/// One of this machine's links.
+/// A network interface of this machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The kernel's number of it.
+    /// The interface index.
     pub index: u32,
-    /// The largest packet that it carries, in bytes.
+    /// The MTU in bytes.
     pub mtu: u32,
-    /// Whether it only leads to this very machine.
+    /// Whether it is a loopback interface.
     pub is_loopback: bool,
-    /// The addresses on it, each with the range that is reached there without a router.
+    /// Its addresses, each with its on-link subnet.
     pub addresses: Vec<(IpAddr, Cidr)>,
 }
 
-/// The link that carries an address.
+/// The interface that has `address`.
 #[must_use]
 pub fn link_of(links: &[Link], address: IpAddr) -> Option<&Link> {
     let carries = |link: &&Link| link.addresses.iter().any(|(own, _)| *own == address);
     links.iter().find(carries)
 }
 
-/// What pods' links may carry on a machine with that address.
+/// The pod MTU on the node with this address.
 #[must_use]
 pub fn pods_mtu(links: &[Link], address: Option<IpAddr>, mode: Mode) -> u32 {
     let link = address.and_then(|address| link_of(links, address));
-    // The loopback's 64 KiB are true only inside the machine.
+    // The loopback's MTU of 64 KiB does not apply to traffic between machines.
     let own = link.filter(|link| !link.is_loopback).map(|link| link.mtu);
     mode.mtu(own.unwrap_or(MTU_DEFAULT), address)
 }

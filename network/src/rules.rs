@@ -1,25 +1,23 @@
-//! The packet rules of a node: services translated to their endpoints, connections to nothing
-//! refused at once, policies, and the masquerade of what leaves the cluster. One nftables table for
-//! each node agent, and nothing outside of it is touched.
+//! A node's nftables rules: DNAT from services to endpoints, rejection of services without endpoints, network policies,
+//! and masquerading of traffic that leaves the cluster. Each agent owns one table and never changes any other.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | `table` | pure: what the table should hold, and the smallest change between two of them |
-//! | `services` | pure: what one service puts into the table |
-//! | `base` | pure: what is always in the table |
-//! | `text` | pure: nftables' words for a table or a change |
-//! | `policies` | what is known of network policies, and pure: what they put into the table |
-//! | `keeper` | keeps the kernel's table like the one wanted |
-//! | `nft` | runs the program `nft` |
-//! | `ports` | lets pods reach themselves through the bridge |
-//! | `events` | notices when somebody else changed the table |
-//! | `conntrack` | has the kernel forget where it led UDP clients of endpoints that left |
-//! | `netlink` | the kernel's own messages, for those three |
+//! | `table` | pure: the desired table, and the minimal diff between two tables |
+//! | `services` | pure: the rules of one service |
+//! | `base` | pure: the fixed sets and chains |
+//! | `text` | pure: renders a table or a diff in nft syntax |
+//! | `policies` | watches network policies and computes their rules |
+//! | `syncer` | keeps the kernel's table in sync with the desired one |
+//! | `nft` | runs the `nft` program |
+//! | `hairpin` | enables hairpin mode on the bridge's ports |
+//! | `events` | detects changes to the table by other programs |
+//! | `conntrack` | deletes the conntrack entries of removed endpoints |
+//! | `netlink` | netlink messages for the three modules above |
 //!
-//! Several agents may share a network namespace, each with a table of its own for the same
-//! services. Whichever is asked first must be right: so nothing is dropped where packets are
-//! translated, only afterwards, when no table has translated them; and what depends on the node
-//! is decided for packets from this node's own bridge, or from outside, alone.
+//! Several agents may share a network namespace, each with its own table for the same services, and the tables run in
+//! any order. The NAT chains therefore never drop packets; a later filter chain handles what no table translated.
+//! Node-specific decisions apply only to packets from the node's own bridge or from outside the cluster.
 
 mod base;
 mod conntrack;
@@ -46,30 +44,30 @@ pub use self::policies::{OwnPod, OwnPods, Policies, follow_policies};
 pub use self::table::{Change, Table, diff};
 pub use self::text::{transaction, whole};
 
-/// What the rules must know of the node that they are for.
+/// The node settings that the rules depend on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeView {
     /// The node's name.
     pub name: Arc<str>,
-    /// What its table is called after `skiff-`: other clusters on this machine may have a node of
-    /// the same name.
+    /// The table's name without the `skiff-` prefix. It is separate from `name`, because another cluster on this
+    /// machine may have a node with the same name.
     pub table: Arc<str>,
-    /// The network interface that its pods are behind.
+    /// The name of the pod bridge.
     pub bridge: Arc<str>,
-    /// Where its pods' addresses come from.
+    /// This node's pod CIDR.
     pub pod_cidr: Cidr,
-    /// Where all pods' addresses come from.
+    /// The cluster's pod CIDR.
     pub cluster_cidr: Cidr,
-    /// Where services' addresses come from.
+    /// The service CIDR.
     pub service_cidr: Cidr,
-    /// Its own addresses.
+    /// The node's own addresses.
     pub addresses: Vec<IpAddr>,
-    /// Whether packets between two pods of the bridge escape the rules (no `br_netfilter`): then a
-    /// service's client on the same bridge is masqueraded, or it would not know the answers.
+    /// Set if `br_netfilter` is not loaded, so that traffic between pods on the bridge bypasses the rules. Service
+    /// traffic within the bridge is then masqueraded; otherwise its replies would skip reverse NAT.
     pub same_bridge_masquerade: bool,
 }
 
-/// What a node's table should hold.
+/// The desired table of a node.
 #[must_use]
 pub fn table(catalog: &Catalog, node: &NodeView, policies: &Policies) -> Table {
     let mut table = Table::new(node.clone());

@@ -1,9 +1,9 @@
-//! Measures how fast pods start: sandbox and container through the runtime, against the same two
-//! creates and starts as bare requests to the Engine. The two take turns in one run, because a
-//! shared machine changes its speed from minute to minute.
+//! Measures the pod start rate: a sandbox and a container started through the runtime, compared with the same two
+//! creates and starts sent directly to Docker. The two variants alternate within one run, because the speed of a shared
+//! machine varies from minute to minute.
 //!
-//! `cargo run -p skiff-node-agent --example start_rate -- IMAGE [PODS] [ROUNDS]`; the image must
-//! have `/bin/sleep`. The pause image must be there: run any pod before, or let this do it.
+//! Usage: `cargo run -p skiff-node-agent --example start_rate -- IMAGE [PODS] [ROUNDS]`. The image must contain
+//! `/bin/sleep`. The pause image is required: an earlier pod or this program creates it.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ type Failure = Box<dyn std::error::Error>;
 const INSTANCE: &str = "skiff-start-rate";
 
 #[tokio::main]
-#[expect(clippy::print_stdout, reason = "a measurement for a person to read")]
+#[expect(clippy::print_stdout, reason = "prints the benchmark results")]
 async fn main() -> Result<(), Failure> {
     let mut args = std::env::args().skip(1);
     let image = args
@@ -69,7 +69,7 @@ fn network_spec() -> Result<NetworkSpec, Failure> {
     })
 }
 
-/// Pods through the runtime.
+/// Starts the pods through the runtime and returns the elapsed time.
 async fn skiff(
     runtime: &DockerRuntime,
     image: &str,
@@ -102,7 +102,7 @@ async fn skiff(
     Ok(begun.elapsed())
 }
 
-/// The same two containers with nothing said about them but what they cannot do without.
+/// Starts the same two containers per pod directly in Docker, with minimal settings. Returns the elapsed time.
 async fn raw(
     docker: &Docker,
     image: &str,
@@ -162,7 +162,7 @@ async fn start(
     Ok(created)
 }
 
-/// Removes every container of this measurement.
+/// Removes all containers of this benchmark.
 async fn clean(docker: &Docker) -> Result<(), Failure> {
     let filters = HashMap::from([("label", vec![format!("io.skiff.instance={INSTANCE}")])]);
     let all = ListContainersOptionsBuilder::default()

@@ -1,4 +1,4 @@
-//! The tokens of a pod's ServiceAccount: the volume that every pod gets, and when a token is renewed. Pure.
+//! ServiceAccount tokens of a pod: the automounted token volume and the renewal schedule. Pure.
 
 use std::time::Duration;
 
@@ -8,25 +8,26 @@ use skiff_api::k8s_openapi::api::core::v1::{PodSpec, ServiceAccountTokenProjecti
 
 use crate::pod::{DesiredPod, seconds};
 
-/// The name of the volume. No volume of a user has a dot in its name.
+/// Name of the token volume. It cannot collide with a user's volume, whose name has no dots.
 pub(crate) const VOLUME: &str = "kube.api-access";
 const PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
-/// The life of the usual token, as in Kubernetes: some programs read it once. It ends with its pod in any case.
+/// Lifetime of the default token. Long, as in Kubernetes, because some programs read the token only once. The token
+/// always expires with its pod.
 const LIFE_SECONDS: i64 = 365 * 24 * 3600;
-/// A token is renewed at 80 % of its life, or at this age.
+/// A token is renewed at 80% of its lifetime or at this age, whichever comes first.
 const AGE_MAX: Duration = Duration::from_secs(3600);
 
-/// What a token is asked for.
+/// Parameters of a token request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Terms {
-    /// Who is to accept it; the API if none.
+    /// The token's audience; `None` means the API server.
     pub audience: Option<String>,
-    /// How long it is valid.
+    /// The token's lifetime.
     pub life: Duration,
 }
 
 impl Terms {
-    /// The terms of a projected token.
+    /// Reads the parameters of a projected token.
     pub(crate) fn of(source: &ServiceAccountTokenProjection) -> Self {
         Self {
             audience: source
@@ -37,13 +38,13 @@ impl Terms {
         }
     }
 
-    /// Whether a token that was issued then is to be renewed now.
+    /// Whether a token issued at `issued` needs renewal at `now`.
     pub(crate) fn is_due(&self, issued: Millis, now: Millis) -> bool {
         now < issued || now.since(issued) >= AGE_MAX.min(self.life / 5 * 4)
     }
 }
 
-/// The tokens in a pod's volumes.
+/// The tokens that a pod's projected volumes request.
 pub(crate) fn wanted(pod: &DesiredPod) -> Vec<Terms> {
     let spec = pod.spec();
     let projected = spec
@@ -58,7 +59,7 @@ pub(crate) fn wanted(pod: &DesiredPod) -> Vec<Terms> {
         .collect()
 }
 
-/// Adds the volume with `token`, `ca.crt` and `namespace`, unless the pod declines it.
+/// Adds the volume with `token`, `ca.crt` and `namespace`, unless `automountServiceAccountToken` is false.
 pub(crate) fn automount(spec: &mut PodSpec) {
     if spec.automount_service_account_token == Some(false) {
         return;
@@ -78,7 +79,7 @@ pub(crate) fn automount(spec: &mut PodSpec) {
         .chain(&mut spec.containers)
     {
         let mounts = container.volume_mounts.get_or_insert_default();
-        // `/var/run` is a link to `/run` in most images, and a read-only volume has no room for a mount.
+        // `/var/run` links to `/run` in most images, and a mount point cannot be created inside a read-only volume.
         let is_in_the_way = |mount: &VolumeMount| {
             matches!(
                 mount.mount_path.trim_end_matches('/'),

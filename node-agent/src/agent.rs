@@ -1,23 +1,22 @@
-//! Puts the agent together: identity, then the tasks and the channels between them.
+//! Assembles the agent: loads its identity, then starts the tasks and connects them with channels.
 //!
-//! | task | in | out |
+//! | task | input | output |
 //! |---|---|---|
-//! | desired | the servers' watch | `desired` |
-//! | reconciler | `desired`, the runtime's list, `wake` | work, statuses, `view`, `engine` |
-//! | runtime events | the engine | `wake` |
-//! | statuses, events | their queues | the servers |
-//! | directory | the servers' list of themselves | `known` |
-//! | tunnels | `known`, requests of the servers | `connected`, answers from `view` and the runtime |
-//! | catalog | the servers' watches of nodes, services, endpoints | `catalog` |
-//! | network | `catalog`, the engine, the kernel | bridge, routes, `network` |
-//! | node | `engine`, `network`, the watch of its object | the node's object |
-//! | renewal | the certificate's life, refusals that the tunnels hear | `identity`, the agent's end |
-//! | gateway | Ingresses, the catalog; threads of its own | requests to pods |
+//! | desired | pod watch | `desired` |
+//! | reconciler | `desired`, the runtime's container list, `wake` | actions, pod statuses, `view`, Docker's state |
+//! | runtime events | Docker | `wake` |
+//! | statuses, events | their queues | writes to the servers |
+//! | server discovery | the servers' member list | known servers |
+//! | tunnels | known servers, their requests | `connected`, responses from `view` and the runtime |
+//! | catalog | watches of nodes, services and endpoints | `catalog` |
+//! | network | `catalog`, Docker, the kernel | bridge, routes, `network` |
+//! | node | Docker's state, `network`, Node watch | the Node object |
+//! | renewal | certificate lifetime, rejections seen by the tunnels | `identity`, agent exit |
+//! | gateway | Ingresses, the catalog; has its own threads | requests to pods |
 //!
-//! Whatever changes something waits for the first server that takes this process for the one that speaks
-//! for its node. Losing the servers stops none of the work on pods; losing the engine stops only that. When the
-//! machine's address has become another one, all tasks but those of the catalog, the renewal and the
-//! gateway begin anew with it.
+//! Tasks that modify anything wait until a server has accepted this process as the node's agent. Work on pods continues
+//! while the servers are unreachable. A Docker outage stops only the work on pods. When the machine's IP address
+//! changes, all tasks restart except the catalog, the renewal and the gateway.
 
 mod farewell;
 mod gateway;
@@ -52,49 +51,48 @@ use crate::refusal;
 use crate::runtime::{EngineInfo, Runtime};
 use crate::token::JoinToken;
 
-/// An engine that comes up after the agent is found within this.
+/// Interval between attempts to reach Docker at startup.
 const ENGINE_RETRY: Duration = Duration::from_secs(1);
 
-/// How long a server that lives may take to answer; another one is asked after this.
+/// Timeout for a server's response. After it, the client tries another server.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Why an agent does not run.
+/// Why the agent failed to start or had to exit.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// The configuration cannot work.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] crate::config::ConfigError),
-    /// The data directory.
+    /// The identity in the data directory cannot be read or written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Joining the cluster.
+    /// Joining the cluster failed.
     #[error(transparent)]
     Join(Box<JoinError>),
-    /// The servers deal no more with this agent.
+    /// The servers reject this agent.
     #[error("{}", refusal::words(node, *why))]
     Refused {
-        /// The node.
+        /// The node's name.
         node: String,
-        /// Why.
+        /// The reason for the rejection.
         why: Refusal,
     },
-    /// The node's certificate is of no use.
-    #[error("use the node's certificate")]
+    /// The node's certificate is unusable.
+    #[error("cannot use the node's certificate")]
     Tls(#[source] skiff_client::TlsError),
-    /// The client cannot be made.
-    #[error("set up the connection to the servers")]
+    /// The API client cannot be created.
+    #[error("cannot set up the connection to the servers")]
     Client(#[source] skiff_client::ConfigError),
-    /// The node's gateway cannot begin.
-    #[error("start the gateway")]
+    /// The node's gateway failed to start.
+    #[error("cannot start the gateway")]
     Gateway(#[source] skiff_gateway::GatewayError),
-    /// A part of the agent ended, which none should.
-    #[error("a part of the agent ended: {0}")]
+    /// A task that should run forever has exited.
+    #[error("an agent task exited unexpectedly: {0}")]
     Ended(String),
 }
 
 impl AgentError {
-    /// Whether the cluster does not take this agent, so that starting it again in the same way does not
-    /// help.
+    /// Whether the cluster rejected this agent, so that a restart with the same settings cannot help.
     #[must_use]
     pub fn is_refusal(&self) -> bool {
         let Self::Join(error) = self else {
@@ -113,19 +111,20 @@ impl From<JoinError> for AgentError {
     }
 }
 
-/// Runs an agent until `shutdown`; the containers go on without it.
+/// Runs an agent until `shutdown`. Containers keep running after it returns.
 ///
 /// # Errors
-/// [`AgentError`] if it cannot begin. Once it runs, lost servers and engines are waited for.
+/// [`AgentError`] if the agent cannot start or the servers reject it. An outage of the servers or of Docker is not an
+/// error: the agent waits for them.
 pub async fn run(
     mut config: AgentConfig,
     runtime: Arc<dyn Runtime>,
     shutdown: CancellationToken,
 ) -> Result<(), AgentError> {
     config.check()?;
-    // The Engine mounts files of pods by their absolute paths.
+    // Docker needs absolute paths to mount pods' files.
     config.data_dir = std::path::absolute(&config.data_dir).unwrap_or(config.data_dir);
-    // Before anything else: a port that is taken must be noticed at once.
+    // Bind the gateway's ports first, so that a port conflict is reported immediately.
     let gateway = gateway::open(&config).await?;
     forward::tell_missing();
     let home = Home::open(&config.data_dir)?;
@@ -181,7 +180,7 @@ pub async fn run(
     end(&mut agent, gateway, ended).await
 }
 
-/// Stops the agent's parts in order.
+/// Stops the agent's components in order.
 async fn end(
     agent: &mut Agent,
     gateway: Option<gateway::Running>,
@@ -200,7 +199,7 @@ async fn end(
     ended
 }
 
-/// What an agent needs before anything else: who it is, and an engine.
+/// Obtains the two prerequisites for everything else: the node's identity and a reachable Docker daemon.
 async fn begin(
     config: &AgentConfig,
     home: &Home,
@@ -209,8 +208,8 @@ async fn begin(
     Ok((identity(config, home).await?, engine(runtime).await))
 }
 
-/// Runs an agent until `shutdown`: begins anew whenever the machine has another address, as a new
-/// agent on this machine would. The containers are adopted, and no client of the gateway is cut off.
+/// Runs the agent's tasks until `shutdown`, and restarts them whenever the machine's IP address changes. A restart
+/// adopts the running containers and keeps the gateway's client connections open.
 async fn keep(
     agent: &mut Agent,
     lasting: &mut JoinSet<AgentError>,
@@ -218,7 +217,7 @@ async fn keep(
 ) -> Result<(), AgentError> {
     let servers = agent.servers.subscribe();
     loop {
-        tracing::info!(node = agent.facts.name, ip = ?agent.facts.ip, "agent begins");
+        tracing::info!(node = agent.facts.name, ip = ?agent.facts.ip, "starting the agent");
         agent.start(shutdown);
         let address = tokio::select! {
             biased;
@@ -237,7 +236,7 @@ async fn keep(
         tracing::warn!(
             old = ?agent.facts.ip,
             new = %address,
-            "this machine has another address; beginning anew with it"
+            "the machine's IP address changed; restarting the agent's tasks"
         );
         agent.tasks.shutdown().await;
         let engine = agent.facts.engine.clone();
@@ -245,13 +244,13 @@ async fn keep(
     }
 }
 
-/// Follows nodes, services and endpoints for as long as the agent runs.
+/// Watches nodes, services and endpoints for as long as the agent runs.
 async fn follow_network(client: Client, shown: watch::Sender<Arc<Catalog>>) -> AgentError {
     follow::follow(client, shown).await;
-    AgentError::Ended("nobody follows the network any more".into())
+    AgentError::Ended("the watch of nodes, services and endpoints stopped".into())
 }
 
-/// A part that should have gone on.
+/// The error for a task that exited although it should run forever.
 fn early(ended: Result<(), task::JoinError>) -> AgentError {
     AgentError::Ended(match ended {
         Ok(()) => "a task returned".into(),
@@ -259,21 +258,21 @@ fn early(ended: Result<(), task::JoinError>) -> AgentError {
     })
 }
 
-/// The name that this cluster's containers have on an Engine that several clusters may share. The servers
-/// know it, so an agent that has not joined yet joins here; it waits for as long as no server answers.
+/// The instance name that marks this cluster's containers, since several clusters may share a Docker daemon. The
+/// servers provide the name, so an agent that has not joined yet joins here, waiting until a server responds.
 ///
 /// # Errors
-/// [`AgentError`] if the agent cannot join, or the data directory cannot be used.
+/// [`AgentError`] if the agent cannot join or the data directory is unusable.
 pub async fn instance(config: &AgentConfig) -> Result<String, AgentError> {
     config.check()?;
     let home = Home::open(&config.data_dir)?;
     Ok(identity(config, &home).await?.instance)
 }
 
-/// The agent that can start from a data directory, if there is one.
+/// The agent that a data directory belongs to, or `None` if no agent has joined from it.
 ///
 /// # Errors
-/// The directory is there, and does not say.
+/// The directory exists, but its identity cannot be read.
 pub(crate) fn owner(data_dir: &Path) -> Result<Option<Whose>, AgentError> {
     let Some((user, identity)) = Home::at(data_dir).joined()? else {
         return Ok(None);
@@ -283,7 +282,7 @@ pub(crate) fn owner(data_dir: &Path) -> Result<Option<Whose>, AgentError> {
     Ok(Some(Whose { instance, node }))
 }
 
-/// The token that the agent was given.
+/// The configured join token, given as text or in a file.
 fn token(config: &AgentConfig) -> Result<JoinToken, JoinError> {
     let text = match (&config.token, &config.token_file) {
         (Some(text), _) => text.clone(),
@@ -298,10 +297,10 @@ fn token(config: &AgentConfig) -> Result<JoinToken, JoinError> {
     text.parse().map_err(JoinError::BadToken)
 }
 
-/// The identity of an earlier start, or a new one by the token.
+/// Loads the stored identity, or joins with the token to get a new one.
 async fn identity(config: &AgentConfig, home: &Home) -> Result<Identity, AgentError> {
     if let Some(identity) = home.identity(&config.name)? {
-        // An older agent did not write down what the cluster is called.
+        // Older agents did not store the instance name.
         home.keep_instance(&identity.instance)?;
         return Ok(identity);
     }
@@ -312,16 +311,18 @@ async fn identity(config: &AgentConfig, home: &Home) -> Result<Identity, AgentEr
     Ok(identity)
 }
 
-/// Waits for the engine.
+/// Waits until Docker responds, and returns its system information.
 async fn engine(runtime: &dyn Runtime) -> EngineInfo {
     let mut told = false;
     loop {
         match runtime.info().await {
             Ok(info) => return info,
-            Err(error) if told => tracing::debug!(error = %Chain(&error), "still no engine"),
+            Err(error) if told => {
+                tracing::debug!(error = %Chain(&error), "Docker is still unreachable")
+            }
             Err(error) => {
                 told = true;
-                tracing::error!(error = %Chain(&error), "no container engine; waiting for it");
+                tracing::error!(error = %Chain(&error), "cannot reach Docker; waiting for it");
             }
         }
         tokio::time::sleep(ENGINE_RETRY).await;
@@ -334,8 +335,7 @@ fn client(servers: Vec<Server>, identity: &Identity) -> Result<Client, AgentErro
     let own = skiff_client::Identity::from_pem(pair, pair).map_err(AgentError::Tls)?;
     let mut client = ClientConfig::new(servers, trust);
     client.identity = Some(own);
-    // All that an agent writes is guarded by a uid, or has a name of its own, or says what is and
-    // not what has changed.
+    // The agent's writes are safe to retry: each has a uid precondition, uses a unique name, or sets absolute values.
     client.writes = Writes::Repeatable;
     client.reply_timeout = ANSWER_MAX;
     client.user_agent = concat!("skiff-agent/", env!("CARGO_PKG_VERSION")).to_owned();

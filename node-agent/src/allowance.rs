@@ -1,5 +1,5 @@
-//! What pods may have of this machine beyond the usual, as whoever runs the node allows it and as its
-//! engine can. Decides from the pod's spec; only the files of seccomp profiles are read.
+//! Decides which host features a pod may use, based on the node's configuration and Docker's capabilities. Works from
+//! the pod's spec; the only I/O is reading seccomp profiles.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use crate::config::{AgentConfig, Grants};
 use crate::runtime::EngineInfo;
 
-/// Settings of the kernel that change nothing for other pods: Kubernetes' own list.
+/// Sysctls that cannot affect other pods. Same list as in Kubernetes.
 const SAFE_SYSCTLS: [&str; 14] = [
     "kernel.shm_rmid_forced",
     "net.ipv4.ip_local_port_range",
@@ -31,24 +31,25 @@ const SAFE_SYSCTLS: [&str; 14] = [
     "net.ipv4.tcp_wmem",
 ];
 
-/// Bytes of a seccomp profile. The Engine's own has 12,000; it travels with each container.
+/// Maximum size of a seccomp profile, in bytes. The profile is sent with each container; Docker's default has 12,000
+/// bytes.
 const PROFILE_MAX: u64 = 1 << 20;
 
-/// What the pods of a node may have.
+/// The host features that this node's pods may use.
 #[derive(Clone, Debug, Default)]
 pub struct Allowance {
-    /// What whoever runs the node has said.
+    /// What the node's administrator has allowed.
     pub grants: Grants,
-    /// What the engine protects containers with: `apparmor`, `seccomp`, `selinux`, `userns`.
+    /// Docker's enabled security features: `apparmor`, `seccomp`, `selinux`, `userns`.
     pub security: Vec<String>,
-    /// The folder of the seccomp profiles that pods name.
+    /// The directory of `Localhost` seccomp profiles.
     pub profiles: PathBuf,
-    /// Whose turn it is to choose among the devices.
+    /// Serializes device allocation.
     pub choosing: Arc<Mutex<()>>,
 }
 
 impl Allowance {
-    /// The allowance of a node that is set up so and has such an engine.
+    /// Builds the policy from the agent's configuration and Docker's capabilities.
     #[must_use]
     pub fn of(config: &AgentConfig, engine: &EngineInfo) -> Self {
         Self {
@@ -59,7 +60,7 @@ impl Allowance {
         }
     }
 
-    /// Why the node cannot take a pod, in Kubernetes' words where it has some.
+    /// Why the node cannot run the pod, or `None` if it can. Uses Kubernetes' wording where it exists.
     #[must_use]
     pub fn refusal(&self, spec: &PodSpec) -> Option<String> {
         let has = |name: &str| self.security.iter().any(|found| found == name);
@@ -75,7 +76,7 @@ impl Allowance {
         }
         if spec.host_users == Some(false) && !has("userns") {
             return Some(
-                "spec.hostUsers: the engine of this node has no user namespaces (userns-remap)"
+                "spec.hostUsers: Docker on this node does not have user namespaces (userns-remap) enabled"
                     .into(),
             );
         }
@@ -99,7 +100,7 @@ impl Allowance {
     }
 
     fn allows(&self, sysctl: &str) -> bool {
-        // The kernel's own spelling has slashes where others have dots.
+        // Sysctl names may use slashes instead of dots.
         let name = sysctl.replace('/', ".");
         let mut more = self.grants.sysctls.iter();
         SAFE_SYSCTLS.contains(&name.as_str())
@@ -109,16 +110,16 @@ impl Allowance {
             })
     }
 
-    /// Reads a seccomp profile of this node, whose path has no `..`.
+    /// Reads a seccomp profile from this node. `name` must not contain `..`.
     ///
     /// # Errors
-    /// The file is missing, too long or not UTF-8.
+    /// The file is missing, too large or not UTF-8.
     pub async fn profile(&self, name: &str) -> io::Result<String> {
         let mut text = String::new();
         let file = File::open(self.profiles.join(name)).await?;
         file.take(PROFILE_MAX + 1).read_to_string(&mut text).await?;
         if text.len() as u64 > PROFILE_MAX {
-            return Err(io::Error::other("it is longer than 1 MiB"));
+            return Err(io::Error::other("the file is larger than 1 MiB"));
         }
         Ok(text)
     }
@@ -171,7 +172,7 @@ mod tests {
             (
                 "users of its own",
                 json!({"hostUsers": false}),
-                "spec.hostUsers: the engine of this node has no user namespaces (userns-remap)",
+                "spec.hostUsers: Docker on this node does not have user namespaces (userns-remap) enabled",
             ),
         ];
         for (name, spec, expected) in cases {

@@ -1,5 +1,5 @@
-//! From a pod's spec to what the runtime is asked for. Pure: everything that had to be looked up
-//! comes as an argument.
+//! Converts a pod's spec into sandbox and container configs for the runtime. Pure: the caller passes in everything that
+//! needs a lookup.
 
 mod limits;
 mod security;
@@ -23,28 +23,28 @@ use crate::runtime::{
     SandboxSpec, Shared, Stdin,
 };
 
-/// What had to be found out before a container can be made.
+/// The values that must be resolved before a container can be created.
 #[derive(Clone, Debug)]
 pub struct Found<'a> {
-    /// The sandbox that it joins.
+    /// The sandbox that the container joins.
     pub sandbox: &'a SandboxId,
-    /// Its environment.
+    /// The container's environment variables.
     pub env: Vec<(String, String)>,
-    /// Its volumes.
+    /// The container's mounts.
     pub mounts: Vec<Mount>,
-    /// Its image.
+    /// The container's image.
     pub image: &'a ImageInfo,
-    /// The node.
+    /// The node's properties.
     pub place: &'a Place,
-    /// What it may have of the node.
+    /// The host features that the container may use.
     pub allowance: &'a Allowance,
-    /// The text of the seccomp profile that it names; see [`seccomp_file`].
+    /// The content of the container's seccomp profile; see [`seccomp_file`].
     pub seccomp: Option<String>,
-    /// What it has for itself.
+    /// The devices allocated to the container.
     pub devices: Vec<Device>,
 }
 
-/// A pod's sandbox.
+/// Builds the config of a pod's sandbox.
 #[must_use]
 pub fn sandbox(pod: &DesiredPod, attempt: u32) -> SandboxSpec {
     let spec = pod.spec();
@@ -65,8 +65,8 @@ pub fn sandbox(pod: &DesiredPod, attempt: u32) -> SandboxSpec {
     }
 }
 
-/// Whether a pod has the users of the machine: it says so, or uses something else of the machine that
-/// the engine gives only together with them.
+/// Whether a pod uses the host's user namespace: it sets `hostUsers`, or uses a host feature that Docker allows only in
+/// that namespace.
 fn host_users(spec: &PodSpec) -> bool {
     let on = |flag: Option<bool>| flag == Some(true);
     let inits = spec.init_containers.iter().flatten();
@@ -82,16 +82,16 @@ fn host_users(spec: &PodSpec) -> bool {
         || contexts.any(|context| on(context.privileged))
 }
 
-/// The settings of the kernel that a pod wants.
+/// The sysctls that a pod sets.
 fn sysctls(spec: &PodSpec) -> Vec<(String, String)> {
     let context = spec.security_context.iter();
     let all = context.flat_map(|context| context.sysctls.iter().flatten());
-    // The kernel's own spelling has slashes where the Engine wants dots.
+    // Sysctl names may use slashes, but Docker requires dots.
     all.map(|sysctl| (sysctl.name.replace('/', "."), sysctl.value.clone()))
         .collect()
 }
 
-/// Whose processes the containers of a pod see.
+/// The PID namespace of a pod's containers.
 fn processes(spec: &PodSpec) -> Shared {
     match (spec.host_pid, spec.share_process_namespace) {
         (Some(true), _) => Shared::Host,
@@ -100,10 +100,10 @@ fn processes(spec: &PodSpec) -> Shared {
     }
 }
 
-/// A container, ready to be created.
+/// Builds the config of a container.
 ///
 /// # Errors
-/// [`SecurityError`] if the image would run as root though the pod forbids it.
+/// [`SecurityError`] if the security context cannot be satisfied, for example `runAsNonRoot` with a root image.
 pub fn container(
     pod: &DesiredPod,
     wire: &WireContainer,

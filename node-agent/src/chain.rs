@@ -1,9 +1,9 @@
-//! An error with everything below it, on one line.
+//! Formats an error with all its causes on one line.
 
 use std::error::Error;
 use std::fmt;
 
-/// Shows an error and its sources: `list containers: the engine does not answer: refused`.
+/// Displays an error and its sources, separated by colons: `cannot read ca.crt: Permission denied`.
 #[derive(Debug)]
 pub(crate) struct Chain<'a>(pub &'a (dyn Error + 'a));
 

@@ -1,5 +1,5 @@
-//! What an agent is told at its start. Each field with its unit, its default and its bound.
-//! Parsing of flags is the CLI's work; here the values are checked once.
+//! The agent's configuration, with the unit, default and limits of each field. The CLI parses the flags; this module
+//! validates the values once.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,24 +15,23 @@ use crate::devices::Device;
 use crate::images::Thresholds;
 use crate::machine::Note;
 
-/// How often an agent says that it lives, if nobody asks for another pace.
+/// Default interval between heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// The default wait before a node's pods are replaced after its agent stops: enough for an upgrade.
 pub const RESTART_GRACE: Duration = Duration::from_secs(300);
 
-/// The longest such time: servers take no longer one.
+/// The longest restart grace period that the servers accept.
 const RESTART_GRACE_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Pods that one node takes, if nobody says otherwise; Kubernetes' own default.
+/// Default maximum number of pods per node, as in Kubernetes.
 pub const PODS_MAX: u32 = 110;
 
-/// Where a machine's name servers are named, if nobody says otherwise.
+/// Default path of the file that lists the host's name servers.
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 
-/// Processes and threads that a container may have at once. A runaway one must leave room for the
-/// rest of the machine, whose kernel may count to 32,768 in all. JVMs and databases have hundreds, one
-/// for each connection at most.
+/// Maximum number of processes and threads per container. Keeps a runaway container from exhausting the host's PIDs, of
+/// which there may be only 32,768. JVMs and databases need hundreds, at most one per connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PidsLimit(pub Option<u64>);
 
@@ -42,7 +41,7 @@ impl Default for PidsLimit {
     }
 }
 
-/// As it is given: a number, or -1 for none.
+/// Same format as the flag: a number, or -1 for no limit.
 impl fmt::Display for PidsLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
@@ -65,64 +64,63 @@ impl FromStr for PidsLimit {
     }
 }
 
-/// What pods may have of the machine, as whoever runs the node allows it.
+/// The host resources that the node's administrator allows pods to use.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
-    /// Processes and threads of each container. Default 4,096.
+    /// Maximum processes and threads per container. Default: 4,096.
     pub pids_limit: PidsLimit,
-    /// Settings of the kernel that pods may change beside the safe ones: names, or their beginnings
-    /// with a `*`.
+    /// Sysctls that pods may set in addition to the safe ones: exact names, or prefixes ending in `*`.
     pub sysctls: Vec<String>,
-    /// What single containers can have for themselves.
+    /// Devices that can be allocated exclusively to a container.
     pub devices: Vec<Device>,
 }
 
-/// How an agent is set up.
+/// The agent's configuration.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    /// The servers; at least one, over TLS.
+    /// The servers to connect to. At least one is required, and all must use TLS.
     pub servers: Vec<Server>,
-    /// The join token, `<id>.<secret>.<sha256 of the CA>`. Needed until the agent has joined once, and
-    /// to join again after it was away for too long.
+    /// The join token, `<id>.<secret>.<sha256 of the CA>`. Needed for the first join, and to rejoin after the
+    /// certificate has expired.
     pub token: Option<String>,
-    /// The file that holds it, if it is not given as text; read when it is needed.
+    /// A file with the join token, used if `token` is not set. It is read only when needed.
     pub token_file: Option<PathBuf>,
-    /// Where the agent keeps its key, its certificates and its pods' volumes.
+    /// The directory for the agent's key, certificates and pod volumes.
     pub data_dir: PathBuf,
     /// The node's name: a DNS-1123 subdomain.
     pub name: String,
-    /// The address that the node reports. Default: the one by which it reaches a server, also when
-    /// that becomes another.
+    /// The IP address that the node reports. Default: the local address used to reach a server, updated when it
+    /// changes.
     pub node_ip: Option<IpAddr>,
-    /// Labels of the node, beside Kubernetes' own.
+    /// Node labels, in addition to the standard Kubernetes ones.
     pub labels: BTreeMap<String, String>,
-    /// The pace of heartbeats. Default [`HEARTBEAT`]; at least 100 ms.
+    /// Interval between heartbeats. Default: [`HEARTBEAT`]; at least 100 ms.
     pub heartbeat: Duration,
-    /// For how long the node's pods are not replaced after the agent has ended in order; zero for not
-    /// at all. Default [`RESTART_GRACE`]; at most a day.
+    /// How long to wait before replacing the node's pods after the agent stops cleanly; zero disables the grace period.
+    /// Default: [`RESTART_GRACE`]; at most a day.
     pub restart_grace: Duration,
-    /// How other nodes' pods are reached. Default [`Mode::Auto`].
+    /// How traffic is routed to pods on other nodes. Default: [`Mode::Auto`].
     pub network: Mode,
-    /// What the node offers. Default: what the machine has.
+    /// The capacity that the node reports. Default: the machine's actual resources.
     pub capacity: Capacity,
-    /// What its pods may have.
+    /// The host resources that pods may use.
     pub grants: Grants,
-    /// How full the disks may be.
+    /// Disk usage thresholds for image garbage collection and disk pressure.
     pub disk: Thresholds,
-    /// The file that names the machine's own name servers. Default [`RESOLV_CONF`].
+    /// The file that lists the host's name servers. Default: [`RESOLV_CONF`].
     pub resolv_conf: PathBuf,
-    /// The `skiff` that the node's resolver is run with. Default: the running program.
+    /// The `skiff` binary that runs the DNS server and the fencing watchdog. Default: the current executable.
     pub program: PathBuf,
-    /// Starts of containers in flight at once. Default: twice the engine's processors; where
-    /// several agents share an engine, each should get its part of that.
+    /// Maximum number of concurrent container starts. Default: twice Docker's CPU count. Agents that share a Docker
+    /// daemon should split that number.
     pub starts_max: Option<usize>,
-    /// How its gateway is set up, if it runs one.
+    /// The gateway's configuration; `None` if the node runs no gateway.
     pub gateway: Option<skiff_gateway::Config>,
-    /// What the machine was told of this agent; the cluster's addresses are added to it.
+    /// This agent's record in `/run/skiff`. The agent adds the cluster's address ranges to it.
     pub note: Option<Note>,
 }
 
-/// Overrides of what the node offers; tests and several agents on one machine use them.
+/// Overrides of the node's capacity, for tests and for machines that run several agents.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Capacity {
     /// CPU in thousandths of a core.
@@ -133,51 +131,51 @@ pub struct Capacity {
     pub pods: Option<u32>,
 }
 
-/// Why a configuration is refused.
+/// Why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// No server to talk to.
-    #[error("no server given: name at least one, as https://HOST:PORT")]
+    /// No server is configured.
+    #[error("no server given: specify at least one, as https://HOST:PORT")]
     NoServer,
-    /// A server without TLS, where nobody could be told from anybody.
+    /// A server URL without TLS, which would leave both sides unauthenticated.
     #[error("server {server}: expected https://HOST:PORT")]
     Plain {
-        /// What was given.
+        /// The rejected URL.
         server: String,
     },
-    /// The node's name cannot be an object's name.
+    /// The node's name is not a valid object name.
     #[error(
         "node name {name:?}: must consist of lower case letters, digits, '-' or '.', and must \
          start and end with a letter or digit"
     )]
     Name {
-        /// What was given.
+        /// The rejected name.
         name: String,
     },
-    /// A promise to be back that is none.
+    /// The restart grace period is too long.
     #[error("restart grace {seconds} s: must be at most 24 h")]
     RestartGrace {
-        /// What was given, in seconds.
+        /// The rejected value, in seconds.
         seconds: u64,
     },
-    /// Images that would be removed below a threshold that is above the one from which on they are.
+    /// The low image GC threshold is not below the high one.
     #[error("image GC: the low threshold, {low} %, must be below the high one, {high} %")]
     Thresholds {
-        /// Down to where, in percent.
+        /// The disk usage at which collection stops, in percent.
         low: u64,
-        /// From where on.
+        /// The disk usage at which collection starts, in percent.
         high: u64,
     },
-    /// Heartbeats so fast that they would be the load.
+    /// The heartbeat interval is so short that it would overload the servers.
     #[error("heartbeat {millis} ms: must be at least 100 ms")]
     Heartbeat {
-        /// What was given, in milliseconds.
+        /// The rejected value, in milliseconds.
         millis: u128,
     },
 }
 
 impl AgentConfig {
-    /// A configuration with the defaults of everything that has one.
+    /// Creates a configuration with default values for all optional fields.
     #[must_use]
     pub fn new(servers: Vec<Server>, data_dir: PathBuf, name: String) -> Self {
         Self {
@@ -202,7 +200,7 @@ impl AgentConfig {
         }
     }
 
-    /// The machine's host name, in the form of a node's name.
+    /// The default node name: the lowercased host name, or `node` if that is not a valid DNS name.
     #[must_use]
     pub fn default_name() -> String {
         let host = rustix::system::uname()
@@ -216,10 +214,10 @@ impl AgentConfig {
         }
     }
 
-    /// Checks what the types cannot.
+    /// Validates the configuration.
     ///
     /// # Errors
-    /// The first setting that cannot work.
+    /// The first invalid setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         if self.servers.is_empty() {
             return Err(ConfigError::NoServer);

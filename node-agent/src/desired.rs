@@ -1,5 +1,4 @@
-//! The pods bound to this node, kept by a watch (step 11 of the walk).
-//! Only tells what is; whoever listens plans from all of it.
+//! Watches the pods that are bound to this node. Publishes the full current set, never individual changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,23 +12,22 @@ use tokio::sync::watch;
 use crate::chain::Chain;
 use crate::pod::{DesiredPod, Pods};
 
-/// What the servers want of this node.
+/// The desired state of this node, as reported by the servers.
 #[derive(Clone, Debug, Default)]
 pub struct Desired {
-    /// Whether the servers have said so since this agent started. Until then nothing may be
-    /// concluded from a pod's absence.
+    /// Whether the initial pod list has arrived. Until then, a pod's absence means nothing.
     pub synced: bool,
-    /// The pods.
+    /// The pods bound to this node.
     pub pods: Pods,
-    /// Pods that went without any grace since this agent began to listen: the servers wait for this
-    /// node to confirm all other deletions. Whatever runs of them is to be killed.
+    /// Pods that were force-deleted since the watch started; any other deletion waits for this node's confirmation.
+    /// Their containers must be killed immediately.
     pub killed: BTreeSet<Arc<str>>,
 }
 
-/// Killed pods that are remembered; of more than this at once, the first are long gone.
+/// Maximum size of `killed`. The set is cleared when it is full; by then its older pods are long gone.
 const KILLED_MAX: usize = 1024;
 
-/// Follows the pods of a node for as long as it is polled.
+/// Watches the node's pods and publishes them to `desired`. Runs until dropped.
 pub async fn follow(client: Client, node: &str, desired: &watch::Sender<Desired>) {
     let options = ListOptions::field(format!("spec.nodeName={node}"));
     let mut watcher = Watcher::new(client, Kind::Pod, None, options);
@@ -41,11 +39,11 @@ pub async fn follow(client: Client, node: &str, desired: &watch::Sender<Desired>
                 desired.send_modify(|desired| apply(desired, event));
             }
             Err(error) if failing || error.is_unauthorized() => {
-                tracing::debug!(error = %Chain(&error), "still cannot follow the node's pods");
+                tracing::debug!(error = %Chain(&error), "still cannot watch the node's pods");
             }
             Err(error) => {
                 failing = true;
-                tracing::warn!(error = %Chain(&error), "cannot follow the node's pods; will retry");
+                tracing::warn!(error = %Chain(&error), "cannot watch the node's pods; will retry");
             }
         }
     }
@@ -70,7 +68,7 @@ fn apply(desired: &mut Desired, event: Event) {
     }
 }
 
-/// Reads a pod, with what it asks for in vain.
+/// Parses a pod and records the unsupported fields that prevent it from running.
 pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
     match skiff_api::typed::<Pod>(&value) {
         Ok(mut pod) => {
@@ -82,7 +80,7 @@ pub(crate) fn read(value: Value) -> Option<(Arc<str>, Arc<DesiredPod>)> {
             Some((Arc::clone(&pod.pod.uid), Arc::new(pod)))
         }
         Err(error) => {
-            tracing::error!(%error, "a pod cannot be read; it is left alone");
+            tracing::error!(%error, "cannot parse a pod; ignoring it");
             None
         }
     }

@@ -1,5 +1,5 @@
-//! The devices of a node that containers can have for themselves, and who gets which. Pure: which are
-//! taken, the labels of the containers tell.
+//! Host devices that can be allocated exclusively to a container, and their allocation. Pure: container labels record
+//! which devices are in use.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,25 +9,25 @@ use std::str::FromStr;
 use skiff_api::k8s_openapi::api::core::v1::Container;
 use skiff_api::quantity;
 
-/// A part of the machine that one container can have for itself.
+/// A host device that one container can use exclusively.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Device {
-    /// What pods call it: `example.com/camera`.
+    /// The extended resource name that pods request, such as `example.com/camera`.
     pub resource: String,
-    /// What it is.
+    /// The device on the host.
     pub part: Part,
 }
 
-/// What a device is on the machine.
+/// Identifies a device on the host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// A file below `/dev`, which the container sees at the same path.
+    /// A file under `/dev`, which appears at the same path in the container.
     Path(PathBuf),
-    /// A graphics card that the engine passes on with its driver: a number or a UUID.
+    /// A GPU that Docker passes through with its driver, by index or UUID.
     Gpu(String),
 }
 
-/// As it is given, and as it stands in labels: `example.com/camera=/dev/video0`, `nvidia.com/gpu=gpu:0`.
+/// The format used in the flag and in container labels: `example.com/camera=/dev/video0`, `nvidia.com/gpu=gpu:0`.
 impl fmt::Display for Device {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.part {
@@ -46,13 +46,13 @@ impl FromStr for Device {
             domain.contains('.') && !domain.ends_with("kubernetes.io") && !name.is_empty()
         };
         if !resource.split_once('/').is_some_and(is_own) {
-            return Err("must begin with a name such as example.com/camera");
+            return Err("must begin with a resource name such as example.com/camera");
         }
         let part = match part.strip_prefix("gpu:") {
             Some(id) if !id.is_empty() => Part::Gpu(id.to_owned()),
             _ if part.starts_with("/dev/") => Part::Path(part.into()),
             Some(_) | None => {
-                return Err("must name a path below /dev, or a graphics card as gpu:0");
+                return Err("must name a path below /dev, or a GPU such as gpu:0");
             }
         };
         Ok(Self {
@@ -62,7 +62,7 @@ impl FromStr for Device {
     }
 }
 
-/// How many devices of each kind there are.
+/// Counts the devices by resource name.
 #[must_use]
 pub fn count(devices: &[Device]) -> BTreeMap<&str, usize> {
     let mut counts = BTreeMap::new();
@@ -72,7 +72,7 @@ pub fn count(devices: &[Device]) -> BTreeMap<&str, usize> {
     counts
 }
 
-/// How many devices of each kind a container asks for.
+/// The number of devices that a container requests, by resource name.
 #[must_use]
 pub fn wanted(container: &Container) -> BTreeMap<&str, usize> {
     let resources = container.resources.as_ref();
@@ -85,10 +85,10 @@ pub fn wanted(container: &Container) -> BTreeMap<&str, usize> {
     named.collect()
 }
 
-/// Chooses devices that nobody has.
+/// Selects free devices to satisfy `wanted`.
 ///
 /// # Errors
-/// There are too few, in Kubernetes' words.
+/// Not enough devices are free. The message uses Kubernetes' wording.
 pub fn choose(
     all: &[Device],
     taken: &[Device],

@@ -1,6 +1,6 @@
-//! Which servers the cluster has: those that the agent was given, and those that the servers name.
-//! What they name is kept in the data directory, so that an agent whose given servers are gone
-//! still finds the cluster. Deciding is [`Known`]; [`Directory`] asks and keeps.
+//! Server discovery: combines the configured servers with those that the cluster reports. The reported list is stored
+//! in the data directory, so the agent finds the cluster even if all configured servers are gone. [`Known`] holds the
+//! pure logic; [`Directory`] fetches and stores the list.
 
 #[cfg(test)]
 mod tests;
@@ -17,49 +17,49 @@ use tokio::sync::{Notify, watch};
 use crate::chain::Chain;
 use crate::identity::{Home, IdentityError};
 
-/// The list is asked for so often, spread by a quarter.
+/// Interval between refreshes of the server list, with ±25% jitter.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// The wait after no server answered.
+/// Retry delay when no server responded.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// However often connections come and go, the list isn't asked for faster than this.
+/// Minimum interval between refreshes, however often connections open and close.
 const PACE: Duration = Duration::from_secs(1);
 
-/// How long the answer may take; it is short.
+/// Timeout of the request. The response is small.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// More servers than this are no control plane, and each would get a connection.
+/// Sanity limit on the length of the list, since the agent connects to every server.
 const SERVERS_MAX: usize = 64;
 
-/// The servers that an agent knows of.
+/// The configured and the discovered servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Known {
     given: Vec<Server>,
-    /// What the servers said last, in this start or an earlier one; empty if they never did.
+    /// The list that a server last reported, possibly to an earlier process; empty if none ever did.
     learned: Vec<Server>,
 }
 
 impl Known {
-    /// What is known at the start.
+    /// Creates the list from the configured servers and the stored, discovered ones.
     #[must_use]
     pub fn new(given: Vec<Server>, learned: Vec<Server>) -> Self {
         Self { given, learned }
     }
 
-    /// The same with the servers' newest word.
+    /// Returns a copy with a newer list of discovered servers.
     #[must_use]
     pub fn with(&self, learned: Vec<Server>) -> Self {
         Self::new(self.given.clone(), learned)
     }
 
-    /// All servers, those that the servers name first: they know better.
+    /// All servers. Discovered ones come first because they are more up to date.
     #[must_use]
     pub fn all(&self) -> Vec<Server> {
         self.learned.iter().chain(self.extra()).cloned().collect()
     }
 
-    /// All servers, those that were given first.
+    /// All servers, with the configured ones first.
     #[must_use]
     pub fn given_first(&self) -> Vec<Server> {
         let learned = self.learned.iter();
@@ -67,9 +67,9 @@ impl Known {
         self.given.iter().chain(further).cloned().collect()
     }
 
-    /// The servers to keep a reverse connection to. One that was given and is not named may be
-    /// another name of one that is, such as that of a balancer, or the only way to it: it is
-    /// dialled only while a named one is not connected.
+    /// The servers to keep a reverse connection to. A configured server that is missing from the discovered list may be
+    /// an alias of a discovered one (such as a load balancer), or the only route to it. It is therefore dialled only
+    /// while some discovered server is disconnected.
     #[must_use]
     pub fn wanted(&self, connected: &BTreeSet<Server>) -> BTreeSet<Server> {
         let complete =
@@ -84,31 +84,31 @@ impl Known {
     }
 }
 
-/// Why the list could not be learned.
+/// Why the server list could not be refreshed.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// No server told.
-    #[error("ask for the cluster's servers")]
+    /// No server responded.
+    #[error("cannot fetch the server list")]
     Ask(#[source] ClientError),
-    /// A server does not want to tell.
-    #[error("ask for the cluster's servers: {0}")]
+    /// A server rejected the request.
+    #[error("cannot fetch the server list: {0}")]
     Refused(Box<Status>),
-    /// What a server told cannot be one of its addresses.
-    #[error("read the cluster's servers")]
+    /// The list contains an invalid address.
+    #[error("the server list contains an invalid address")]
     Address(#[source] ConfigError),
-    /// What a server told is no list of servers.
-    #[error("the servers name {count} servers: expected 1 to {SERVERS_MAX}")]
+    /// The list is empty or too long.
+    #[error("the server list has {count} servers: expected 1 to {SERVERS_MAX}")]
     Count {
-        /// How many.
+        /// The number of servers in the list.
         count: usize,
     },
-    /// The list cannot be kept for the next start.
+    /// The list cannot be stored in the data directory.
     #[error(transparent)]
     Keep(#[from] IdentityError),
 }
 
 impl DirectoryError {
-    /// Whether the servers deal no more with this agent: whoever renews the certificate says so.
+    /// Whether the servers reject this agent's certificate. The renewal task logs that case.
     fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(status) if status.is(Reason::Unauthorized))
     }
@@ -117,7 +117,7 @@ impl DirectoryError {
 #[derive(Deserialize)]
 struct Answer {
     servers: Vec<Named>,
-    /// The hashes of the CAs that the servers trust; older servers don't say.
+    /// Hashes of the CAs that the servers trust. Older servers omit this field.
     #[serde(default)]
     authorities: Vec<String>,
 }
@@ -135,7 +135,7 @@ fn read(answer: &Answer) -> Result<Vec<Server>, DirectoryError> {
     let over_tls = |named: &Named| {
         let server: Server = named.address.parse()?;
         let text = named.address.clone();
-        let why = "a server is spoken to over TLS only";
+        let why = "servers must use TLS";
         let plain = || ConfigError::Server { text, why };
         server.tls().then_some(server).ok_or_else(plain)
     };
@@ -145,30 +145,29 @@ fn read(answer: &Answer) -> Result<Vec<Server>, DirectoryError> {
         .map_err(DirectoryError::Address)
 }
 
-/// Keeps the list of servers true.
+/// The task that keeps the server list up to date.
 pub struct Directory {
-    /// Asks, and is told whom to ask.
+    /// Fetches the list. Its own server list is updated from the result.
     pub client: Client,
-    /// Where the list is kept.
+    /// The data directory, where the list is stored.
     pub home: Home,
-    /// Who else wants to know.
+    /// Publishes the list to other tasks.
     pub known: watch::Sender<Arc<Known>>,
-    /// Told which CAs the servers trust.
+    /// Publishes the CAs that the servers trust.
     pub authorities: watch::Sender<Vec<String>>,
-    /// Notified when a server has news.
+    /// Notified when a server signals that the server list or the CAs have changed.
     pub news: Arc<Notify>,
 }
 
 impl Directory {
-    /// Runs for as long as it is polled. A connection that comes or goes is a reason to ask at
-    /// once.
+    /// Refreshes the list periodically, and whenever a connection opens or closes. Runs until dropped.
     pub async fn run(self, mut connected: watch::Receiver<BTreeSet<Server>>) {
         let mut failing = false;
         loop {
             let passed = self.pass().await;
             let wait = match &passed {
                 Err(DirectoryError::Ask(_)) => RETRY,
-                // What a server says wrongly it will say again.
+                // Retrying soon would only get the same response.
                 Ok(())
                 | Err(
                     DirectoryError::Address(_)
@@ -180,11 +179,11 @@ impl Directory {
             match passed {
                 Ok(()) => failing = false,
                 Err(error) if failing || error.is_refusal() => {
-                    tracing::debug!(error = %Chain(&error), "still no list of servers");
+                    tracing::debug!(error = %Chain(&error), "still cannot refresh the server list");
                 }
                 Err(error) => {
                     failing = true;
-                    tracing::warn!(error = %Chain(&error), "no list of servers; will retry");
+                    tracing::warn!(error = %Chain(&error), "cannot refresh the server list; will retry");
                 }
             }
             tokio::time::sleep(PACE).await;
@@ -196,16 +195,16 @@ impl Directory {
         }
     }
 
-    /// Asks once, and spreads what is new.
+    /// Fetches the list once, and publishes and stores any changes.
     ///
     /// # Errors
-    /// The step that failed; what could not be kept is known nevertheless.
+    /// The step that failed. The list is published even if it cannot be stored.
     pub async fn pass(&self) -> Result<(), DirectoryError> {
         let mut request = Request::get("/skiff/v1/servers");
         request.timeout = ANSWER_MAX;
         let answer: Answer = match self.client.json(request).await {
             Ok(answer) => answer,
-            // A server of an older version: it names none, so what is known stays.
+            // Older servers do not provide the list, so keep the current one.
             Err(error) if error.is_not_found() => return Ok(()),
             Err(ClientError::Status(status)) if status.code < 500 => {
                 return Err(DirectoryError::Refused(status));
@@ -213,11 +212,11 @@ impl Directory {
             Err(error) => return Err(DirectoryError::Ask(error)),
         };
         let learned = read(&answer)?;
-        // Said at each pass: a renewal that failed is tried again by the next.
+        // Published on every pass, even if unchanged, so that a failed renewal is retried.
         self.authorities.send_replace(answer.authorities);
         let known = self.known.borrow().with(learned);
         if **self.known.borrow() != known {
-            tracing::info!(servers = ?addresses(&known.learned), "learned the cluster's servers");
+            tracing::info!(servers = ?addresses(&known.learned), "updated the server list");
             self.client.set_servers(known.all());
             self.known.send_replace(Arc::new(known.clone()));
         }

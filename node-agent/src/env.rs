@@ -1,6 +1,5 @@
-//! The environment of a container: services, literals, references, the downward API, `$(NAME)`
-//! expansion.
-//! Pure: what it refers to has been fetched before.
+//! Builds a container's environment from service variables, literals, references and the downward API, with `$(NAME)`
+//! expansion. Pure: the caller fetches the referenced objects.
 
 mod services;
 
@@ -15,58 +14,59 @@ use crate::fields::{self, FieldError, Place};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, Refs, Wanted};
 
-/// More than Linux starts a program with. Variables that name each other can double with each line.
+/// Size limit of the environment, above what Linux allows for `exec`. Needed because variables that reference each
+/// other can double in size with each entry.
 const BYTES_MAX: usize = 8 << 20;
 
-/// Why a container's environment cannot be made (`CreateContainerConfigError`).
+/// Why a container's environment cannot be built (`CreateContainerConfigError`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EnvError {
-    /// The object is not there.
+    /// A referenced object does not exist.
     #[error("{} \"{name}\" not found", kind.word())]
     Missing {
-        /// Which kind of object.
+        /// ConfigMap or Secret.
         kind: RefKind,
-        /// Its name.
+        /// The object's name.
         name: String,
     },
     /// The object has no such key.
     #[error("couldn't find key {key} in {} {namespace}/{name}", title(*kind))]
     NoKey {
-        /// Which kind of object.
+        /// ConfigMap or Secret.
         kind: RefKind,
         /// The pod's namespace.
         namespace: String,
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// The key looked for.
+        /// The missing key.
         key: String,
     },
-    /// A value that is no text.
+    /// A referenced value is not valid UTF-8.
     #[error("key {key} in {} {name} is not UTF-8 text", kind.word())]
     NotText {
-        /// Which kind of object.
+        /// ConfigMap or Secret.
         kind: RefKind,
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// The key.
+        /// The key of the value.
         key: String,
     },
-    /// The downward API has no such thing.
-    #[error("environment variable {variable}")]
+    /// A downward API reference is invalid.
+    #[error("cannot resolve environment variable {variable}")]
     Field {
-        /// The variable.
+        /// The variable's name.
         variable: String,
-        /// What was asked for.
+        /// The invalid field or resource.
         #[source]
         source: FieldError,
     },
-    /// Too much text.
-    #[error("the environment has more than {} MiB", BYTES_MAX >> 20)]
+    /// The environment exceeds the size limit.
+    #[error("the environment is larger than {} MiB", BYTES_MAX >> 20)]
     TooLarge,
-    /// A source of a kind that is not known.
-    #[error("environment variable {variable}: its valueFrom names no source")]
+    /// `valueFrom` has no supported source.
+    #[error("environment variable {variable}: valueFrom has no supported source")]
     NoSource {
-        /// The variable.
+        /// The variable's name.
         variable: String,
     },
 }
@@ -112,11 +112,11 @@ pub fn wanted(container: &Container) -> Wanted {
     wanted
 }
 
-/// The environment of a container: the variables of services, then its own in the order in which
-/// they were written. A variable of its own takes the place of a service's.
+/// Builds a container's environment: service variables first, then the container's own in spec order. A container's
+/// variable overrides a service variable of the same name.
 ///
 /// # Errors
-/// [`EnvError`] for the first reference that leads nowhere and is not optional.
+/// [`EnvError`] for the first required reference that cannot be resolved.
 pub fn build(
     container: &Container,
     pod: &DesiredPod,
@@ -144,8 +144,8 @@ pub fn build(
     Ok(builder.env.list)
 }
 
-/// Replaces `$(NAME)` by the value of a variable; `$$(NAME)` stays `$(NAME)`, and so does the name
-/// of a variable that is not defined.
+/// Replaces each `$(NAME)` with the variable's value. `$$(NAME)` is an escape for a literal `$(NAME)`. References to
+/// undefined variables are left unchanged.
 #[must_use]
 pub fn expand(words: &[String], env: &[(String, String)]) -> Vec<String> {
     let values: BTreeMap<&str, &str> = env
@@ -162,10 +162,10 @@ pub fn expand(words: &[String], env: &[(String, String)]) -> Vec<String> {
         .collect()
 }
 
-/// Replaces `$(NAME)` as [`expand`] does, where every variable must have a value.
+/// Like [`expand`], but every referenced variable must have a non-empty value.
 ///
 /// # Errors
-/// The names of those that have none.
+/// The names of the variables without a value.
 pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<String>> {
     let values: BTreeMap<&str, &str> = env
         .iter()
@@ -191,7 +191,8 @@ pub fn expand_all(text: &str, env: &[(String, String)]) -> Result<String, Vec<St
     }
 }
 
-/// When `room` is used up nothing more is replaced: the text is too long for any program by then.
+/// `room` is the byte budget for substituted values. Substitution stops when it is used up, since the text is then too
+/// long for any program.
 fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, room: &mut usize) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -221,12 +222,12 @@ fn expand_with(text: &str, find: &dyn Fn(&str) -> Option<String>, room: &mut usi
     out
 }
 
-/// Variables in their order; a later one of the same name takes the place of the earlier.
+/// An ordered list of variables. Setting an existing name replaces its value in place.
 #[derive(Default)]
 struct Env {
     list: Vec<(String, String)>,
     at: BTreeMap<String, usize>,
-    /// Of all that was ever set.
+    /// Total size of all names and values ever set, including replaced ones.
     bytes: usize,
 }
 

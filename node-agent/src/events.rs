@@ -1,5 +1,5 @@
-//! Kubernetes Events about pods: what a person reads to find out why. Told to a bounded queue and
-//! sent by one task; a repeated event raises a count instead of making another object.
+//! Records Kubernetes Events about pods. Events go into a bounded queue, and one task sends them. A repeated event
+//! increments the count of the existing object instead of creating a new one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,52 +15,52 @@ use crate::pod::{DesiredPod, Role};
 use crate::runtime::PodRef;
 use crate::servers::{Presence, Servers};
 
-/// Events waiting to be sent; when the servers are away, later ones are dropped: they are news,
-/// not state.
+/// Capacity of the send queue. Events are informational, so new ones are dropped when it is full, as during a server
+/// outage.
 const QUEUE: usize = 512;
 
-/// Events whose counts are remembered; beyond it the least recent are forgotten.
+/// Maximum number of sent events to remember for deduplication. Above it, the oldest are forgotten.
 const KNOWN_MAX: usize = 1024;
 
-/// A repeated event is counted on its object for so long; after that it becomes a new one.
+/// A repeat within this time of the last occurrence increments the count; a later one creates a new Event.
 const SAME: Duration = Duration::from_secs(3600);
 
-/// The longest message that Kubernetes keeps in an event, in bytes.
+/// Maximum length of an Event message in bytes, as in Kubernetes.
 const MESSAGE_MAX: usize = 1024;
 
-/// Whether an event is good or bad news.
+/// The `type` of an Event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tone {
-    /// As it should be.
+    /// Normal operation.
     Normal,
-    /// Somebody may want to look.
+    /// A problem that may need attention.
     Warning,
 }
 
-/// What an event says.
+/// The content of an Event. Also the key for deduplication.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Note {
     pod: PodRef,
-    /// The part of the pod, as `spec.containers{web}`; empty for the whole.
+    /// The affected part of the pod, such as `spec.containers{web}`; empty for the whole pod.
     field_path: String,
     tone: Tone,
     reason: &'static str,
     message: String,
 }
 
-/// Takes events; cheap to clone.
+/// The sending end of the event queue. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Events {
     queue: mpsc::Sender<Note>,
 }
 
-/// The other end: what is to be sent.
+/// The receiving end of the event queue.
 #[derive(Debug)]
 pub struct Outbox {
     queue: mpsc::Receiver<Note>,
 }
 
-/// Makes both ends.
+/// Creates the event queue.
 #[must_use]
 pub fn channel() -> (Events, Outbox) {
     let (sender, receiver) = mpsc::channel(QUEUE);
@@ -68,12 +68,12 @@ pub fn channel() -> (Events, Outbox) {
 }
 
 impl Events {
-    /// Tells something about a pod.
+    /// Records an Event about a pod.
     pub fn pod(&self, pod: &PodRef, tone: Tone, reason: &'static str, message: String) {
         self.tell(pod, String::new(), tone, reason, message);
     }
 
-    /// Tells something about a container of a pod.
+    /// Records an Event about one of a pod's containers.
     pub fn container(
         &self,
         (pod, name): (&DesiredPod, &str),
@@ -81,7 +81,7 @@ impl Events {
         reason: &'static str,
         message: String,
     ) {
-        // The images of volumes are fetched like those of containers.
+        // `name` may be that of an image volume, whose pull events come through here too. It has no field path.
         let list = pod.part(name).map(|part| match part.role {
             Role::Init | Role::Sidecar => "initContainers",
             Role::Main => "containers",
@@ -126,7 +126,7 @@ fn cut(mut message: String) -> String {
     message
 }
 
-/// An event that the servers have.
+/// An Event that was already created on the servers.
 #[derive(Clone, Debug)]
 struct Known {
     name: String,
@@ -134,7 +134,7 @@ struct Known {
     last: Millis,
 }
 
-/// Sends events until the last [`Events`] is gone.
+/// Sends queued events until all [`Events`] handles are dropped.
 pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
     let mut known: BTreeMap<Note, Known> = BTreeMap::new();
     while let Some(note) = outbox.queue.recv().await {
@@ -163,7 +163,7 @@ pub async fn send(mut outbox: Outbox, servers: Arc<dyn Servers>, node: &str) {
     }
 }
 
-/// Raises the count of an event; none if its object is gone.
+/// Increments an Event's count. Returns `None` if the Event no longer exists.
 async fn repeat(servers: &dyn Servers, note: &Note, before: Known, now: Millis) -> Option<Known> {
     let count = before.count.saturating_add(1);
     let key = Key::new(Kind::Event, &note.pod.namespace, &before.name);
@@ -176,7 +176,7 @@ async fn repeat(servers: &dyn Servers, note: &Note, before: Known, now: Millis) 
         }),
         Ok(Presence::Gone) => None,
         Err(error) => {
-            tracing::debug!(error = %Chain(&error), "cannot count an event");
+            tracing::debug!(error = %Chain(&error), "cannot update the count of an Event");
             Some(before)
         }
     }
@@ -192,7 +192,7 @@ async fn first(servers: &dyn Servers, note: &Note, node: &str, now: Millis) -> O
             last: now,
         }),
         Err(error) => {
-            tracing::debug!(error = %Chain(&error), "cannot send an event");
+            tracing::debug!(error = %Chain(&error), "cannot create an Event");
             None
         }
     }

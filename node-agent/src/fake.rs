@@ -1,5 +1,5 @@
-//! A server in this process for tests: plain HTTP/1.1, one request per connection, answered by what
-//! a closure says to its first line.
+//! An in-process test server: plain HTTP/1.1 with one request per connection. A closure maps the request line to the
+//! response.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use tokio::io::{
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::task::AbortOnDropHandle;
 
-/// Starts it; it ends when the handle is dropped.
+/// Starts the server on a local TCP port. It stops when the handle is dropped.
 pub(crate) async fn server(
     mut answer: impl FnMut(&str) -> (u16, String) + Send + 'static,
 ) -> (Server, AbortOnDropHandle<()>) {
@@ -26,7 +26,7 @@ pub(crate) async fn server(
     (server, AbortOnDropHandle::new(task))
 }
 
-/// The same on a socket of the file system.
+/// Starts the server on a Unix socket. It stops when the handle is dropped.
 pub(crate) fn unix(
     path: &Path,
     mut answer: impl FnMut(&str) -> (u16, String) + Send + 'static,
@@ -51,7 +51,7 @@ async fn exchange(
     stream.write_all(whole.as_bytes()).await.unwrap();
 }
 
-/// Reads a request to its end; returns its first line.
+/// Reads a whole request and returns its request line.
 async fn read(stream: &mut (impl AsyncBufRead + Unpin)) -> String {
     let (mut first, mut length) = (String::new(), 0);
     stream.read_line(&mut first).await.unwrap();

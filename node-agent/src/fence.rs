@@ -1,5 +1,5 @@
-//! The node's side of fencing: containers of a fenced pod start only under a lease, and are killed when it
-//! ends. The [`watchdog`] kills them, since this process may be stopped or dead by then.
+//! The node's side of fencing: a fenced pod's containers start only under a lease and are killed when it expires. The
+//! [`watchdog`] process kills them, because the agent may be stopped or dead by then.
 
 mod leases;
 pub mod watchdog;
@@ -21,9 +21,9 @@ use crate::reconcile::View;
 use crate::runtime::{ContainerId, ContainerState};
 use crate::work::Tools;
 
-/// How often the watchdog is looked after while there are fenced containers.
+/// Interval between updates to the watchdog while there are fenced containers.
 const PACE: Duration = Duration::from_millis(500);
-/// A container that was started is in the engine's list after this time, or never.
+/// A started container that is not in Docker's list after this time is assumed not to exist.
 const UNSEEN_MAX: Duration = Duration::from_secs(120);
 
 /// Whether a pod runs under a lease.
@@ -39,7 +39,8 @@ pub fn is_fenced(pod: &DesiredPod) -> bool {
 #[derive(Default)]
 pub struct Fence {
     leases: watch::Sender<Leases>,
-    /// For each container, its pod's uid and when it was first known. Locked while the watchdog is told.
+    /// The fenced containers, each with its pod's uid and the time it was first tracked. Locked while the watchdog is
+    /// updated.
     held: Mutex<Held>,
     watchdog: Watchdog,
 }
@@ -47,13 +48,13 @@ pub struct Fence {
 type Held = BTreeMap<ContainerId, (Arc<str>, Duration)>;
 
 impl Fence {
-    /// Takes over from an earlier agent: what that has added to the leases at its farewell is taken back.
+    /// Takes over from a previous agent, and revokes the lease extension which that agent made when it stopped.
     pub(crate) async fn take_over(config: &AgentConfig) -> Self {
         let watchdog = Watchdog {
             program: config.program.clone(),
             socket: config.data_dir.join("watchdog"),
         };
-        // Mostly there is no watchdog.
+        // Errors are ignored: usually no watchdog is running.
         watchdog.tell(&Order::Shorten(now() + LEASE)).await.ok();
         Self {
             watchdog,
@@ -61,23 +62,23 @@ impl Fence {
         }
     }
 
-    /// Takes the leader's answer to a heartbeat.
+    /// Applies the leases that the leader granted in response to a heartbeat.
     pub(crate) fn renew(&self, grant: &Grant) {
         self.leases.send_modify(|leases| leases.renew(grant, now()));
     }
 
-    /// Lets the containers run for so much longer without an agent.
+    /// Extends the leases, so that the containers keep running while the agent restarts.
     pub(crate) async fn extend(&self, by: Duration) {
         self.leases.send_modify(|leases| leases.extend(by, now()));
         let held = self.held.lock().await;
         if !held.is_empty()
             && let Err(error) = self.order(&held).await
         {
-            tracing::error!(%error, "fenced pods will be killed: their watchdog was not told of the farewell");
+            tracing::error!(%error, "cannot send the restart grace to the watchdog; fenced pods will be killed");
         }
     }
 
-    /// Waits for a lease, and puts a container that is about to start under it.
+    /// Waits for the pod's lease, then registers a container with the watchdog before it starts.
     pub(crate) async fn admit(&self, pod: &Arc<str>, id: &ContainerId) -> Result<(), String> {
         let mut leases = self.leases.subscribe();
         let granted = leases.wait_for(|leases| leases.admits(pod, now()));
@@ -88,7 +89,7 @@ impl Fence {
         held.insert(id.clone(), (Arc::clone(pod), now()));
         self.order(&held)
             .await
-            .map_err(|error| format!("start the watchdog of fenced pods: {error}"))
+            .map_err(|error| format!("cannot start the fencing watchdog: {error}"))
     }
 
     async fn order(&self, held: &Held) -> io::Result<()> {
@@ -100,7 +101,7 @@ impl Fence {
             .await
     }
 
-    /// Keeps the watchdog up to date for as long as it is polled.
+    /// Keeps the watchdog up to date, and kills containers whose lease has expired. Runs until dropped.
     pub(crate) async fn keep(tools: Arc<Tools>, mut view: watch::Receiver<View>) {
         let fence = &tools.fence;
         let (mut renewed, begun) = (fence.leases.subscribe(), now());
@@ -116,7 +117,7 @@ impl Fence {
             if !held.is_empty()
                 && let Err(error) = fence.order(&held).await
             {
-                tracing::warn!(%error, "the watchdog of fenced pods does not answer");
+                tracing::warn!(%error, "the fencing watchdog does not respond");
             }
             let is_over =
                 |pod: &str| fence.leases.borrow().end(pod).unwrap_or(begun + LEASE) <= now();
@@ -136,7 +137,7 @@ impl Fence {
     }
 }
 
-/// Adds the containers of fenced pods that an earlier agent has started, and drops those that have ended.
+/// Tracks fenced containers that a previous agent started, and drops containers that have exited.
 fn follow(held: &mut Held, view: &View) {
     for (uid, _) in view.desired.pods.iter().filter(|(_, pod)| is_fenced(pod)) {
         for container in view
@@ -157,7 +158,7 @@ fn follow(held: &mut Held, view: &View) {
     );
 }
 
-/// Has the engine kill a container, too: the watchdog cannot where it lacks the rights.
+/// Also kills the container through Docker, in case the watchdog lacks the permission.
 fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId, is_news: bool) {
     let Some(sight) = view
         .sights
@@ -166,14 +167,14 @@ fn kill(tools: &Arc<Tools>, view: &View, pod: &str, id: &ContainerId, is_news: b
     else {
         return;
     };
-    let message = "Killing its containers: no leader has renewed its lease";
+    let message = "Killing the pod's containers: no leader has renewed its lease";
     if is_news {
         tools
             .events
             .pod(&sight.pod, Tone::Warning, "LeaseExpired", message.into());
     }
     let (runtime, id) = (Arc::clone(&tools.runtime), id.clone());
-    // The next look is the retry.
+    // On failure, the next iteration retries.
     tokio::spawn(async move {
         tokio::time::timeout(LEASE, runtime.stop_container(&id, Duration::ZERO)).await
     });

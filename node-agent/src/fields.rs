@@ -1,4 +1,4 @@
-//! The downward API: what a pod may ask about itself, as text.
+//! The downward API: resolves pod fields and container resources to strings.
 
 use std::net::IpAddr;
 
@@ -8,30 +8,30 @@ use skiff_api::quantity;
 
 use crate::pod::DesiredPod;
 
-/// What the pod's own object does not say.
+/// Downward API values that are not in the Pod object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
     /// The node's name.
     pub node: String,
-    /// The node's address.
+    /// The node's IP address.
     pub host_ip: Option<IpAddr>,
-    /// The pod's address, once it has a sandbox.
+    /// The pod's IP address, once it has a sandbox.
     pub pod_ip: Option<IpAddr>,
-    /// What the node can give at most, in millicores.
+    /// The node's allocatable CPU, in millicores.
     pub cpu_millicores: i64,
-    /// What the node can give at most, in bytes.
+    /// The node's allocatable memory, in bytes.
     pub memory_bytes: i64,
     /// The size of the disk that pods write to, in bytes.
     pub disk_bytes: i64,
 }
 
-/// Why a field has no value.
+/// Why a downward API reference cannot be resolved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FieldError {
-    /// Not one of the fields that may be asked for.
+    /// The field path is not supported.
     #[error("unsupported fieldPath: {0}")]
     Field(String),
-    /// Not one of the resources that may be asked for.
+    /// The resource is not supported.
     #[error("unsupported container resource: {0}")]
     Resource(String),
     /// No such container in the pod.
@@ -39,10 +39,10 @@ pub enum FieldError {
     Container(String),
 }
 
-/// The value of a `fieldRef`.
+/// Resolves a `fieldRef`.
 ///
 /// # Errors
-/// [`FieldError::Field`] for a path that cannot be asked for.
+/// [`FieldError::Field`] for an unsupported path.
 pub fn field(path: &str, pod: &DesiredPod, place: &Place) -> Result<String, FieldError> {
     let ip = |ip: Option<IpAddr>| ip.map(|ip| ip.to_string()).unwrap_or_default();
     if let Some(value) = keyed(path, &pod.wire.metadata) {
@@ -70,7 +70,8 @@ pub fn field(path: &str, pod: &DesiredPod, place: &Place) -> Result<String, Fiel
     })
 }
 
-/// `metadata.labels['app']`, `metadata.annotations['note']`; an absent key is empty.
+/// Resolves a path such as `metadata.labels['app']` or `metadata.annotations['note']`. A missing key yields an empty
+/// string.
 fn keyed(path: &str, meta: &ObjectMeta) -> Option<String> {
     let key = |prefix: &str| path.strip_prefix(prefix)?.strip_suffix("']");
     let find = |map: &Option<std::collections::BTreeMap<String, String>>, key: &str| {
@@ -85,7 +86,7 @@ fn keyed(path: &str, meta: &ObjectMeta) -> Option<String> {
     key("metadata.annotations['").map(|key| find(&meta.annotations, key))
 }
 
-/// One `key="value"` per line, as files of the downward API have it.
+/// Formats a map as one `key="value"` per line, the format of downward API files.
 fn lines(map: Option<&std::collections::BTreeMap<String, String>>) -> String {
     let line = |(key, value): (&String, &String)| format!("{key}={}", quoted(value));
     map.into_iter()
@@ -95,7 +96,7 @@ fn lines(map: Option<&std::collections::BTreeMap<String, String>>) -> String {
         .join("\n")
 }
 
-/// A text in quotes, as programs written in Go read it.
+/// Quotes a string with Go's escape sequences.
 fn quoted(text: &str) -> String {
     let mut quoted = String::from("\"");
     for char in text.chars() {
@@ -113,10 +114,10 @@ fn quoted(text: &str) -> String {
     quoted
 }
 
-/// The value of a `resourceFieldRef`; a missing limit is what the node can give.
+/// Resolves a `resourceFieldRef`. An unset limit defaults to the node's allocatable amount.
 ///
 /// # Errors
-/// [`FieldError`] for a container or resource that is not there.
+/// [`FieldError`] for an unknown container or resource.
 pub fn resource(
     selector: &ResourceFieldSelector,
     own: Option<&Container>,
@@ -165,7 +166,7 @@ pub fn resource(
         .and_then(|divisor| parse(&divisor.0).ok());
     let divisor = divisor.filter(|divisor| *divisor > 0);
     let divisor = divisor.unwrap_or(if name == "cpu" { 1000 } else { 1 });
-    // Rounded up, as Kubernetes does: half a core is one.
+    // Round up, as Kubernetes does: half a core becomes 1.
     Ok((value.saturating_add(divisor - 1) / divisor).to_string())
 }
 

@@ -1,5 +1,4 @@
-//! The actions that a pod lists for the agent to do on its containers: a command, a request, a
-//! connection, a pause. Probes and lifecycle hooks are made of them.
+//! The handlers behind probes and lifecycle hooks: exec, HTTP GET, gRPC health check, TCP connect and sleep.
 
 mod exec;
 mod grpc;
@@ -18,77 +17,77 @@ use tokio::net::TcpStream;
 pub use self::http::{Get, Wanted};
 use crate::runtime::{ContainerId, Runtime};
 
-/// The part of an answer that is read; it ends up in an event.
+/// Maximum number of response bytes to read. They may be quoted in an Event.
 const ANSWER_MAX: usize = 1024;
 
-/// Who asks: programs that log or count their requests look for `kube-probe`.
+/// Same as the kubelet's, because applications filter on `kube-probe` in their logs and metrics.
 const USER_AGENT: &str = "kube-probe/1.33";
 
-/// Something to do on a container.
+/// The action of a probe or lifecycle hook.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Handler {
-    /// Run a command in it.
+    /// Run a command in the container.
     Exec(Vec<String>),
-    /// Send it a GET.
+    /// Send an HTTP GET request.
     Http(Get),
-    /// Ask it for its health over gRPC.
+    /// Call the gRPC health service.
     Grpc {
-        /// Its port.
+        /// The port to connect to.
         port: u16,
-        /// Which of its services is meant; empty for the server as a whole.
+        /// The service to check; empty for the whole server.
         service: String,
     },
-    /// Open a connection.
+    /// Open a TCP connection.
     Tcp {
-        /// Another host than the pod's address.
+        /// The host to connect to; defaults to the pod's IP address.
         host: Option<String>,
-        /// Its port.
+        /// The port to connect to.
         port: u16,
     },
-    /// Do nothing for a while.
+    /// Wait for the given time.
     Sleep(Duration),
-    /// What cannot be done, and why; each try fails in these words.
+    /// An invalid handler. Every run fails with this message.
     Impossible(String),
 }
 
-/// How a handler succeeded.
+/// The result of a handler that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Without a doubt.
+    /// Plain success.
     Good,
-    /// It counts as a success, but a person should know of something, in these words.
+    /// Success, with a warning message for the user.
     Doubtful(String),
 }
 
-/// Why a handler did not succeed, in words for a person.
+/// Why a handler did not succeed, with a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HandlerError {
-    /// The container failed.
+    /// The container failed the check.
     #[error("{0}")]
     Failed(String),
-    /// The runtime could not do it, which says nothing about the container.
+    /// The runtime could not run the handler, so the container's health is unknown.
     #[error("{0}")]
     Unknown(String),
 }
 
-/// Where a handler acts.
+/// The container that a handler runs against.
 #[derive(Clone)]
 pub struct Target {
-    /// The runtime that the container is in.
+    /// The container's runtime.
     pub runtime: Arc<dyn Runtime>,
-    /// The container.
+    /// The container's id.
     pub id: ContainerId,
-    /// The address at which its ports are reached.
+    /// The IP address of the container's ports.
     pub ip: Option<IpAddr>,
 }
 
 impl Target {
     fn address(&self, port: u16) -> Result<SocketAddr, String> {
-        let ip = self.ip.ok_or("the pod has no address")?;
+        let ip = self.ip.ok_or("the pod has no IP address")?;
         Ok(SocketAddr::new(ip, port))
     }
 
-    /// Host and port: the pod's own, unless another host is given.
+    /// Formats `host:port`. The host defaults to the pod's IP address.
     fn authority(&self, host: Option<&str>, port: u16) -> Result<String, String> {
         match host {
             Some(host) => Ok(format!("{host}:{port}")),
@@ -112,7 +111,7 @@ impl Handler {
         }
         match &probe.tcp_socket {
             Some(tcp) => Self::tcp(tcp, container),
-            None => Self::Impossible("the probe names no handler that this node knows".into()),
+            None => Self::Impossible("the probe has no handler that this node supports".into()),
         }
     }
 
@@ -132,7 +131,7 @@ impl Handler {
         }
         match &hook.tcp_socket {
             Some(tcp) => Self::tcp(tcp, container),
-            None => Self::Impossible("the hook names no handler".into()),
+            None => Self::Impossible("the hook has no handler".into()),
         }
     }
 
@@ -175,14 +174,13 @@ impl Handler {
         }
     }
 
-    /// Does it, within a time.
+    /// Runs the handler with the timeout `limit`.
     ///
     /// # Errors
-    /// [`HandlerError::Failed`] if the container is to blame, [`HandlerError::Unknown`] if the
-    /// runtime is.
+    /// [`HandlerError::Failed`] if the container failed, [`HandlerError::Unknown`] if the runtime did.
     pub async fn run(&self, target: &Target, limit: Duration) -> Result<Answer, HandlerError> {
         let done = match self {
-            // These two know best what it was that took too long.
+            // Exec and gRPC apply the timeout themselves, so that they can report which step timed out.
             Self::Exec(command) => return exec::run(target, command, limit).await,
             Self::Grpc { port, service } => match target.address(*port) {
                 Ok(address) => grpc::check(address, service, limit).await,
@@ -210,7 +208,7 @@ async fn within(
     work: impl Future<Output = Result<Answer, String>>,
 ) -> Result<Answer, String> {
     let done = tokio::time::timeout(limit, work).await;
-    done.unwrap_or_else(|_| Err(format!("no answer within {}s", limit.as_secs())))
+    done.unwrap_or_else(|_| Err(format!("no response within {}s", limit.as_secs())))
 }
 
 async fn connect(target: &Target, host: Option<&str>, port: u16) -> Result<Answer, String> {
@@ -224,7 +222,7 @@ async fn dial(address: &str) -> Result<TcpStream, String> {
     connected.map_err(|error| format!("dial tcp {address}: {error}"))
 }
 
-/// A port by number or by the name that the container gives it.
+/// Resolves a port number or the name of a container port.
 fn port(port: &IntOrString, container: &Container) -> Result<u16, String> {
     let number = match port {
         IntOrString::Int(number) => *number,
@@ -236,14 +234,14 @@ fn port(port: &IntOrString, container: &Container) -> Result<u16, String> {
                 name.parse::<i32>(),
             ) {
                 (Some(number), _) | (None, Ok(number)) => number,
-                (None, Err(_)) => return Err(format!("no port is named {name:?}")),
+                (None, Err(_)) => return Err(format!("the container has no port named {name:?}")),
             }
         }
     };
     u16::try_from(number)
         .ok()
         .filter(|number| *number != 0)
-        .ok_or_else(|| format!("port {number} is not a port"))
+        .ok_or_else(|| format!("{number} is not a valid port number"))
 }
 
 #[cfg(test)]

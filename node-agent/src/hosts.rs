@@ -1,5 +1,4 @@
-//! A pod's `/etc/hosts`, laid out as the kubelet does: programs read it to find out their own full
-//! name. Pure.
+//! Generates a pod's `/etc/hosts` in the kubelet's layout, which programs rely on to find their own FQDN. Pure.
 
 use std::net::IpAddr;
 
@@ -9,16 +8,16 @@ use crate::pod::DesiredPod;
 use crate::resolv_conf::NoResolver;
 use crate::resolver::ClusterDns;
 
-/// The longest part of a host name.
+/// Maximum length of one label of a host name.
 const HOSTNAME_MAX: usize = 63;
 
-/// The longest host name that the kernel takes.
+/// Maximum length of a host name in the kernel.
 const FULL_NAME_MAX: usize = 64;
 
-/// The machine's own table of hosts.
+/// Path of the host's own hosts file.
 pub const MACHINE: &str = "/etc/hosts";
 
-/// What every machine knows.
+/// The standard entries of every hosts file.
 const LOCAL: &str = "# Kubernetes-managed hosts file.
 127.0.0.1\tlocalhost
 ::1\tlocalhost ip6-localhost ip6-loopback
@@ -28,20 +27,20 @@ fe00::1\tip6-allnodes
 fe00::2\tip6-allrouters
 ";
 
-/// The name that a pod has for itself.
+/// A pod's host name and optional domain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hostname {
-    /// Its host name.
+    /// The host name without a domain.
     pub short: String,
-    /// The domain that its `subdomain` puts it in, as `db.shop.svc.cluster.local`.
+    /// The domain derived from `spec.subdomain`, such as `db.shop.svc.cluster.local`.
     pub domain: Option<String>,
 }
 
 impl Hostname {
-    /// The name of a pod.
+    /// Derives a pod's host name and domain.
     ///
     /// # Errors
-    /// [`NoResolver`] if the cluster's domain belongs to it and is not known yet.
+    /// [`NoResolver`] if the pod has a subdomain and the cluster domain is not known yet.
     pub fn of(pod: &DesiredPod, cluster: Option<&ClusterDns>) -> Result<Self, NoResolver> {
         let spec = pod.spec();
         let subdomain = spec.subdomain.as_deref().filter(|name| !name.is_empty());
@@ -55,10 +54,10 @@ impl Hostname {
         })
     }
 
-    /// The name that the pod's containers get from the kernel.
+    /// The host name to set in the sandbox: the FQDN with `setHostnameAsFQDN`, otherwise the short name.
     ///
     /// # Errors
-    /// Why it cannot be had, in the kubelet's words.
+    /// The FQDN is too long. The message matches the kubelet's.
     pub fn of_kernel(self, spec: &PodSpec) -> Result<String, String> {
         let is_full = spec.set_hostname_as_fqdn == Some(true);
         let Some(domain) = self.domain.filter(|_| is_full) else {
@@ -76,7 +75,7 @@ impl Hostname {
     }
 }
 
-/// A pod's host name: its `hostname` or its own name, as far as the kernel takes it.
+/// A pod's short host name: `spec.hostname` or the pod's name, truncated to 63 characters.
 #[must_use]
 pub fn hostname(pod: &DesiredPod) -> String {
     let spec = pod.spec();
@@ -86,26 +85,26 @@ pub fn hostname(pod: &DesiredPod) -> String {
     cut.trim_end_matches(['-', '.']).to_owned()
 }
 
-/// The file of a pod with an address of its own.
+/// The hosts file of a pod that has its own IP address.
 #[must_use]
 pub fn of_pod(spec: &PodSpec, address: IpAddr, name: &Hostname) -> String {
     let Hostname { short, domain } = name;
     let names = match domain {
-        // The first name is the one that `hostname -f` tells.
+        // `hostname -f` prints the first name.
         Some(domain) => format!("{short}.{domain}\t{short}"),
         None => short.clone(),
     };
     format!("{LOCAL}{address}\t{names}\n{}", aliases(spec))
 }
 
-/// The file of a pod on the machine's own network: that of the machine, and what the pod adds.
+/// The hosts file of a `hostNetwork` pod: the host's file plus the pod's `hostAliases`.
 #[must_use]
 pub fn of_machine(spec: &PodSpec, machine: &str) -> String {
     let header = "# Kubernetes-managed hosts file (host network).\n";
     format!("{header}{machine}{}", aliases(spec))
 }
 
-/// One line for each address: programs look no further than the first line with it.
+/// Formats `hostAliases` with one line per address, because programs use only the first matching line.
 fn aliases(spec: &PodSpec) -> String {
     let aliases = spec.host_aliases.iter().flatten();
     let lines: String = aliases

@@ -1,5 +1,5 @@
-//! The two ways of making a connection by hand: to a server for the tunnel, and one request on one
-//! connection for probes. Everything else goes through the client crate.
+//! Low-level connection helpers: TLS connections to servers for the tunnel, and single HTTP requests for probes. All
+//! other traffic uses the client crate.
 
 use std::io;
 use std::sync::Arc;
@@ -18,46 +18,46 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// A server that is there accepts a connection within this; one lost packet is allowed for.
+/// TCP connect timeout; allows for one lost packet.
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 
-/// A server that was just restarted shakes hands with all its agents at once.
+/// TLS handshake timeout. Generous, because all agents reconnect at once after a server restarts.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
-/// Why a connection or an exchange failed.
+/// Why a connection or request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HttpsError {
-    /// The server's name can stand in no certificate.
+    /// The server's name is not a valid TLS server name.
     #[error("server name {name:?} is not a host name or address")]
     Name {
-        /// What was given.
+        /// The invalid name.
         name: String,
     },
-    /// No TCP connection.
-    #[error("connect to {address}")]
+    /// The TCP connection failed.
+    #[error("cannot connect to {address}")]
     Connect {
-        /// Where to.
+        /// The server's address.
         address: String,
-        /// The system's word.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// The TLS handshake failed: the wrong CA, a refused certificate, or no TLS at all.
-    #[error("TLS handshake with {address}")]
+    /// The TLS handshake failed: wrong CA, rejected certificate, or the peer does not speak TLS.
+    #[error("TLS handshake with {address} failed")]
     Tls {
-        /// Who with.
+        /// The server's address.
         address: String,
-        /// The cause.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The exchange broke off.
-    #[error("HTTP exchange")]
+    /// The HTTP request failed.
+    #[error("HTTP request failed")]
     Http(#[source] hyper::Error),
 }
 
 impl HttpsError {
-    /// Whether one side has a certificate of a CA that the other does not know.
+    /// Whether either side does not trust the CA of the other's certificate.
     pub(crate) fn is_of_other_ca(&self) -> bool {
         let Self::Tls { source, .. } = self else {
             return false;
@@ -95,7 +95,7 @@ pub(crate) async fn connect(
     let connecting = TcpStream::connect((server.host(), server.port()));
     let connected = timeout(CONNECT_MAX, connecting).await.map_err(late);
     let tcp = connected.and_then(|tcp| tcp).map_err(failed)?;
-    // Heartbeats and small answers must not wait for Nagle.
+    // Disable Nagle's algorithm, which would delay heartbeats and small responses.
     tcp.set_nodelay(true).map_err(failed)?;
     let shaking = TlsConnector::from(tls).connect(name, tcp);
     let shaken = timeout(HANDSHAKE_MAX, shaking).await.map_err(late);
@@ -107,8 +107,8 @@ pub(crate) async fn connect(
         })
 }
 
-/// Waits until a server that speaks first has begun to. Since TLS 1.3 it looks at our certificate after the
-/// handshake, as we see it: only now is it certain that it took it.
+/// Waits for the server's first bytes. In TLS 1.3 the server verifies the client certificate after the client's
+/// handshake has completed, so only these bytes confirm that it was accepted.
 ///
 /// # Errors
 /// [`HttpsError::Tls`].
@@ -125,11 +125,11 @@ pub(crate) async fn heard(
     })
 }
 
-/// Sends one HTTP/1.1 request over an open stream and reads at most `limit` bytes of the answer;
-/// the rest is left.
+/// Sends one HTTP/1.1 request over an open stream. Reads at most `limit` bytes of the response body and discards the
+/// rest.
 ///
 /// # Errors
-/// The exchange broke off.
+/// The request or the response was interrupted.
 pub(crate) async fn exchange<S>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -141,7 +141,7 @@ where
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
         .await
         .map_err(HttpsError::Http)?;
-    // The connection is driven beside the exchange and dropped with it.
+    // The connection is polled alongside the request and dropped when that completes.
     let answer = async {
         let response = sender
             .send_request(request)

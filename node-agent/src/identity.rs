@@ -1,8 +1,7 @@
-//! Who this agent is: its key, its certificate, the cluster's CA and the cluster's name, kept in the data
-//! directory. The node's name belongs to the key, and its containers carry the cluster's name, so both stay
-//! the same as long as the directory lives.
-//! Files are readable by their owner only and replaced in one step, so that a crash leaves either
-//! the old identity or the new one.
+//! The agent's identity in the data directory: its key, its certificate, the cluster's CA and the cluster's instance
+//! name. The node name is bound to the key, and containers are labelled with the instance name, so both must persist
+//! with the directory. Files are readable only by their owner and are replaced atomically, so a crash leaves either the
+//! old identity or the new one.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -19,87 +18,89 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::token::sha256_hex;
 
-/// Certificate and key in one file, the key last: they are of use only together. Until the agent has
-/// joined there is the key alone.
+/// The certificate followed by its key, in one file so that both are replaced together. Before the first join, it holds
+/// only the key.
 const PAIR: &str = "agent.pem";
 const CA: &str = "ca.crt";
-/// The key that an agent offers while it joins again.
+/// The new key that the agent offers while rejoining.
 const NEXT_KEY: &str = "next.key";
-/// What the cluster is called on this machine.
+/// The cluster's instance name.
 const INSTANCE: &str = "instance";
-/// The servers that the cluster named last: a JSON list of addresses.
+/// The most recently discovered servers, as a JSON list of addresses.
 const SERVERS: &str = "servers.json";
-/// What a private key in PEM begins with.
+/// The first line of a PEM private key.
 const KEY_BEGIN: &str = "-----BEGIN PRIVATE KEY-----";
 
-/// Comes before a node's name in its user.
+/// Prefix of a node's user name.
 pub(crate) const USER: &str = "system:node:";
 
-/// Why an identity could not be read, made or kept.
+/// Why an identity could not be read, created or stored.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The data directory cannot be made.
-    #[error("create {path}")]
+    /// The data directory cannot be created.
+    #[error("cannot create {path}")]
     Directory {
-        /// Which.
+        /// The directory.
         path: PathBuf,
-        /// The system's word.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
     /// A file cannot be read.
-    #[error("read {path}")]
+    #[error("cannot read {path}")]
     Read {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// The system's word.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
     /// A file cannot be written.
-    #[error("write {path}")]
+    #[error("cannot write {path}")]
     Write {
-        /// Which.
+        /// The file.
         path: PathBuf,
-        /// The system's word.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// No key, or no request for a certificate, could be made.
-    #[error("make a key and a certificate request")]
+    /// Generating the key or the certificate signing request failed.
+    #[error("cannot generate a key and a certificate signing request")]
     Make(#[source] rcgen::Error),
-    /// The certificate cannot be read.
-    #[error("read the node's certificate")]
+    /// The certificate is not valid PEM.
+    #[error("cannot read the node's certificate")]
     Certificate(#[source] skiff_client::TlsError),
-    /// The certificate is no X.509.
-    #[error("read the node's certificate: {0}")]
+    /// The certificate is not valid X.509.
+    #[error("cannot parse the node's certificate: {0}")]
     X509(String),
     /// The directory belongs to another node.
-    #[error("data directory {path} belongs to node {found:?}, not {expected:?}; use another one")]
+    #[error(
+        "data directory {path} belongs to node {found:?}, not {expected:?}; use another --data-dir"
+    )]
     OtherNode {
-        /// Which directory.
+        /// The data directory.
         path: PathBuf,
-        /// The name in its certificate.
+        /// The name in the stored certificate.
         found: String,
-        /// The name asked for.
+        /// The name that the agent was started with.
         expected: String,
     },
     /// The directory belongs to a node of another cluster.
     #[error(
-        "data directory {path} belongs to a node of the cluster {found}, and the servers are those of \
-         {joined}; join with an empty one"
+        "data directory {path} belongs to a node of cluster {found}, but the servers belong to cluster \
+             {joined}; join with an empty --data-dir"
     )]
     OtherCluster {
-        /// Which directory.
+        /// The data directory.
         path: PathBuf,
-        /// The cluster whose containers run here.
+        /// The cluster recorded in the directory.
         found: String,
-        /// The cluster that the agent was let into.
+        /// The cluster that the agent has just joined.
         joined: String,
     },
 }
 
-/// A key and the request for its certificate.
+/// A private key and its certificate signing request.
 #[derive(Clone)]
 pub struct KeyAndRequest {
     /// The private key, PEM.
@@ -108,27 +109,27 @@ pub struct KeyAndRequest {
     pub csr: String,
 }
 
-/// What makes a node known to the cluster.
+/// A node's credentials for its cluster.
 #[derive(Clone)]
 pub struct Identity {
-    /// The certificate and its private key, one after the other; PEM.
+    /// The certificate followed by its private key, PEM.
     pub pair: String,
-    /// The cluster's CA, PEM. There are two of them while it is replaced.
+    /// The cluster's CA, PEM. Holds two certificates during a CA rotation.
     pub ca: String,
-    /// What the cluster is called on this machine: containers, networks and packet rules carry the name.
+    /// The cluster's instance name, which marks its containers, networks and nftables rules on this machine.
     pub instance: String,
 }
 
 impl Identity {
-    /// The CAs that are trusted: the SHA-256 of each certificate, in hex.
+    /// The hex SHA-256 of each trusted CA certificate.
     #[must_use]
     pub fn authorities(&self) -> Vec<String> {
         let chain = tls::certificates("the CA", self.ca.as_bytes()).unwrap_or_default();
         chain.iter().map(|ca| sha256_hex(ca)).collect()
     }
 
-    /// The CA that has signed the node's certificate, likewise, if it is one of the trusted: no two CAs have
-    /// the same name.
+    /// The hex SHA-256 of the trusted CA that signed the node's certificate, if any. Matches by issuer name, which is
+    /// unique per CA.
     #[must_use]
     pub fn signer(&self) -> Option<String> {
         let issuer = with_x509(&self.pair, |own| own.issuer().as_raw().to_owned()).ok()?;
@@ -140,18 +141,18 @@ impl Identity {
     }
 }
 
-/// When a certificate holds.
+/// A certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
-    /// From.
+    /// Start of the period (`notBefore`).
     pub from: Millis,
-    /// Until.
+    /// End of the period (`notAfter`).
     pub until: Millis,
 }
 
 impl Validity {
-    /// How long to wait before asking for a new certificate: until two thirds of its life have
-    /// passed. At once if the clock says that it does not hold, though the clock may be wrong.
+    /// The time until renewal, which is due at two thirds of the lifetime. Zero if `now` is outside the validity
+    /// period, even though the local clock may be the one that is wrong.
     #[must_use]
     pub fn renew_in(self, now: Millis) -> Duration {
         let renew_at = self.from.after(self.until.since(self.from) * 2 / 3);
@@ -163,14 +164,14 @@ impl Validity {
     }
 }
 
-/// The directory in which an agent keeps itself.
+/// The agent's data directory, where its identity is stored.
 #[derive(Clone, Debug)]
 pub struct Home {
     dir: PathBuf,
 }
 
 impl Home {
-    /// Opens the directory, making it if need be.
+    /// Opens the directory, creating it if necessary.
     ///
     /// # Errors
     /// [`IdentityError::Directory`].
@@ -186,10 +187,10 @@ impl Home {
         })
     }
 
-    /// The node's private key, PEM; made on first use, and kept before anybody hears of it.
+    /// The node's private key, PEM. On first use it is generated and stored before being returned.
     ///
     /// # Errors
-    /// Making the key, reading or writing the file.
+    /// The key cannot be generated, read or written.
     pub fn key(&self) -> Result<String, IdentityError> {
         if let Some(key) = self.read(PAIR)?.as_deref().and_then(key_in) {
             return Ok(key.to_owned());
@@ -197,16 +198,16 @@ impl Home {
         self.new_key()
     }
 
-    /// Makes a new private key, PEM, and keeps it in the place of the old key and its certificate.
+    /// Generates and stores a new private key, PEM. It replaces the old key and its certificate.
     ///
     /// # Errors
-    /// Making the key, or writing the file.
+    /// The key cannot be generated or written.
     pub fn new_key(&self) -> Result<String, IdentityError> {
         self.make_key(PAIR)
     }
 
-    /// A private key, PEM, that differs from the node's. It is kept until [`Home::forget_next_key`]: the servers may
-    /// give it the node's name just before the agent crashes.
+    /// A private key for rejoining, PEM, different from the current one. It stays on disk until
+    /// [`Home::forget_next_key`], because the agent may crash right after the servers bind the node's name to it.
     pub(crate) fn next_key(&self) -> Result<String, IdentityError> {
         match self.read(NEXT_KEY)? {
             Some(key) if key != self.key()? => Ok(key),
@@ -214,7 +215,7 @@ impl Home {
         }
     }
 
-    /// Removes the next key, so that no later copy of the directory has a key that may become good.
+    /// Deletes the rejoin key, so that a later copy of the directory contains no key that could become valid.
     pub(crate) fn forget_next_key(&self) -> Result<(), IdentityError> {
         let path = self.dir.join(NEXT_KEY);
         match fs::remove_file(&path) {
@@ -232,16 +233,16 @@ impl Home {
         Ok(key)
     }
 
-    /// The directory as it is, to look into: nothing is made.
+    /// Opens the directory for reading, without creating anything.
     pub(crate) fn at(dir: &Path) -> Self {
         let dir = dir.to_owned();
         Self { dir }
     }
 
-    /// The user that an agent has joined as from this directory, and its identity.
+    /// The user name and identity stored in this directory; `None` if no agent has joined from it.
     ///
     /// # Errors
-    /// Reading the files.
+    /// The files cannot be read.
     pub(crate) fn joined(&self) -> Result<Option<(String, Identity)>, IdentityError> {
         let (Some(pair), Some(ca)) = (self.read(PAIR)?, self.read(CA)?) else {
             return Ok(None);
@@ -251,17 +252,17 @@ impl Home {
         }
         let instance = match self.read(INSTANCE)? {
             Some(name) => name.trim().to_owned(),
-            // Older agents kept no name: it came from the CA, which could not be replaced.
+            // Older agents did not store the name. They derived it from the CA, which could not be rotated then.
             None => named_after(&ca).map_err(IdentityError::Certificate)?,
         };
         let identity = Identity { pair, ca, instance };
         Ok(Some((common_name(&identity.pair)?, identity)))
     }
 
-    /// The identity of an earlier start, if there is one.
+    /// The stored identity of `node`, if it has joined before.
     ///
     /// # Errors
-    /// Reading the files, or [`IdentityError::OtherNode`].
+    /// The files cannot be read, or [`IdentityError::OtherNode`].
     pub fn identity(&self, node: &str) -> Result<Option<Identity>, IdentityError> {
         let Some((found, identity)) = self.joined()? else {
             return Ok(None);
@@ -278,18 +279,17 @@ impl Home {
         Ok(Some(identity))
     }
 
-    /// Keeps an identity.
+    /// Stores an identity.
     ///
     /// # Errors
-    /// [`IdentityError::OtherCluster`] if containers of another cluster may run here,
-    /// [`IdentityError::Write`].
+    /// [`IdentityError::OtherCluster`] if the directory belongs to another cluster, or [`IdentityError::Write`].
     pub fn keep(&self, identity: &Identity) -> Result<(), IdentityError> {
         self.keep_instance(&identity.instance)?;
         self.write(CA, &identity.ca)?;
         self.write(PAIR, &identity.pair)
     }
 
-    /// Keeps the name of the cluster that the agent was let into, if none is kept yet.
+    /// Stores the instance name of the joined cluster, unless it is already stored.
     ///
     /// # Errors
     /// As for [`Home::keep`].
@@ -307,7 +307,7 @@ impl Home {
         })
     }
 
-    /// The servers that were kept last; none if there are none, or if the file cannot be one.
+    /// The stored server list; empty if the file is missing or malformed.
     ///
     /// # Errors
     /// [`IdentityError::Read`].
@@ -318,7 +318,7 @@ impl Home {
         Ok(parsed.filter_map(Result::ok).collect())
     }
 
-    /// Keeps the servers for the next start.
+    /// Stores the server list for the next start.
     ///
     /// # Errors
     /// [`IdentityError::Write`].
@@ -358,22 +358,22 @@ impl Home {
     }
 }
 
-/// What a cluster is called if it has had no other CA than this one (PEM).
+/// Derives the instance name of a cluster from its original CA (PEM).
 ///
 /// # Errors
-/// There is no certificate in the text.
+/// The text contains no certificate.
 pub(crate) fn named_after(ca: &str) -> Result<String, TlsError> {
     let chain = tls::certificates("the CA", ca.as_bytes())?;
     let hash = chain.first().map(|ca| sha256_hex(ca)).unwrap_or_default();
     Ok(instance_of_ca(&hash))
 }
 
-/// The private key behind a certificate.
+/// Extracts the private key that follows the certificate.
 fn key_in(pair: &str) -> Option<&str> {
     pair.get(pair.find(KEY_BEGIN)?..)
 }
 
-/// Makes a certificate request for a node with a private key (PEM).
+/// Creates a node's certificate signing request from a private key (PEM).
 ///
 /// # Errors
 /// [`IdentityError::Make`].
@@ -391,18 +391,18 @@ pub fn request(node: &str, key: String) -> Result<KeyAndRequest, IdentityError> 
     Ok(KeyAndRequest { key, csr })
 }
 
-/// When a certificate (PEM) holds.
+/// The validity period of a PEM certificate.
 ///
 /// # Errors
-/// It cannot be read.
+/// The certificate cannot be parsed.
 pub fn validity(certificate: &str) -> Result<Validity, IdentityError> {
     with_x509(certificate, read_validity)
 }
 
-/// When a certificate (DER) holds.
+/// The validity period of a DER certificate.
 ///
 /// # Errors
-/// It cannot be read.
+/// The certificate cannot be parsed.
 pub fn validity_of(certificate: &[u8]) -> Result<Validity, IdentityError> {
     parse(certificate).map(|x509| read_validity(&x509))
 }
@@ -442,7 +442,7 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, IdentityError> {
     parsed.map(|(_, x509)| x509)
 }
 
-/// The machine's clock.
+/// The current wall-clock time.
 #[must_use]
 pub fn wall_clock() -> Millis {
     Timestamp::now().into()

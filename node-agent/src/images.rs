@@ -1,5 +1,4 @@
-//! Images on this node: which are fetched, with which logins, how many at a time, and which go again
-//! before the disk is full.
+//! Image management: pull policy, registry credentials, pull concurrency and garbage collection.
 
 mod collect;
 mod keeper;
@@ -18,14 +17,14 @@ pub use pulls::Pulls;
 
 /// `imagePullPolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(missing_docs, reason = "the variants are Kubernetes' values")]
 pub enum PullPolicy {
     Always,
     IfNotPresent,
     Never,
 }
 
-/// The pull policy of a container: its own, or by its image's tag.
+/// A container's pull policy. If unset, it is `Always` for the `latest` tag and `IfNotPresent` otherwise.
 #[must_use]
 pub fn policy(container: &Container) -> PullPolicy {
     let image = container.image.as_deref().unwrap_or("");

@@ -1,5 +1,5 @@
-//! Joining a cluster with a token, and renewing the certificate that came of it.
-//! The token's hash proves the CA before anything secret is sent.
+//! Joins a cluster with a token, and renews the resulting certificate. The CA is verified against the token's hash
+//! before any secret is sent.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,69 +15,67 @@ use crate::chain::Chain;
 use crate::identity::{Identity, IdentityError, KeyAndRequest, named_after, request};
 use crate::token::JoinToken;
 
-/// The first wait after no server answered; it doubles up to [`RETRY_MAX`].
+/// Initial retry delay when no server responds. Doubles up to [`RETRY_MAX`].
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 
-/// Servers that come up after the agent are found within this.
+/// Maximum retry delay.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// How long a server that lives may take to answer; another one is asked after this.
+/// Timeout for a server's response. After it, the client tries another server.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Why an agent could not join.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Nothing was found in the data directory, and no token was given.
+    /// The data directory has no identity, and no token was given.
     #[error(
-        "this node has not joined a cluster yet: give it a token that `skiff token create` prints \
-         (--token-file)"
+        "this node has not joined a cluster yet: create a token with `skiff token create` and pass it with --token-file"
     )]
     NoToken,
-    /// The file with the token cannot be read.
-    #[error("read the join token in {path}")]
+    /// The token file cannot be read.
+    #[error("cannot read the join token in {path}")]
     TokenFile {
-        /// The file.
+        /// The token file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying I/O error.
         #[source]
         source: std::io::Error,
     },
-    /// The token cannot be one.
+    /// The token is malformed.
     #[error(transparent)]
     BadToken(#[from] crate::token::NoToken),
-    /// The server's CA is not the one that the token was made for.
+    /// The server's CA does not match the hash in the token.
     #[error(
-        "the CA of {servers} is not the one that the join token was made for: wrong server, or \
-         somebody in between"
+        "the CA of {servers} does not match the join token: wrong server, or the connection is being intercepted"
     )]
     WrongCa {
-        /// Who was asked.
+        /// The servers that were contacted.
         servers: String,
     },
     /// The token is unknown, used up or expired.
     #[error("join token refused: {0}")]
     TokenRefused(Status),
-    /// The name is another machine's.
-    #[error("node name {node} cannot be had: {status}")]
+    /// The node name belongs to another machine.
+    #[error("node name {node} is not available: {status}")]
     NameTaken {
-        /// The name asked for.
+        /// The requested name.
         node: String,
-        /// The server's words: they say what to do.
+        /// The server's response, which explains the fix.
         status: Status,
     },
-    /// The server said no.
+    /// The server rejected the request for another reason.
     #[error("join refused: {0}")]
     Refused(Status),
     /// A connection could not be set up.
-    #[error("connect to the cluster")]
+    #[error("cannot connect to the cluster")]
     Client(#[source] skiff_client::ConfigError),
-    /// What the server sent as its CA or as a certificate cannot be read.
-    #[error("read what the server sent")]
+    /// The CA or certificate sent by the server cannot be parsed.
+    #[error("cannot parse the certificate sent by the server")]
     Answer(#[source] skiff_client::TlsError),
-    /// The exchange failed.
-    #[error("ask the servers")]
+    /// The request failed.
+    #[error("the request to the servers failed")]
     Ask(#[source] ClientError),
-    /// The key or the identity's files.
+    /// The key or the identity files cannot be created or accessed.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
@@ -86,15 +84,15 @@ pub enum JoinError {
 struct Joined {
     certificate: String,
     ca: String,
-    /// What the cluster is called on this machine; older servers leave that to the CA.
+    /// The cluster's instance name. Older servers omit it, and it is then derived from the CA.
     instance: Option<String>,
 }
 
-/// Joins the cluster with a private key (PEM); waits as long as no server answers, and gives up when
-/// one says no.
+/// Joins the cluster with a private key (PEM). Retries until a server responds, and fails if a server rejects the
+/// request.
 ///
 /// # Errors
-/// [`JoinError`], except for servers that cannot be reached.
+/// [`JoinError`]. Unreachable servers are not an error.
 pub async fn join(
     servers: &[Server],
     token: &JoinToken,
@@ -115,7 +113,7 @@ pub async fn join(
             }
             result => return result,
         }
-        // Half of it is chance, so that a server that comes back isn't stormed.
+        // Add jitter, so that agents do not all hit a recovering server at once.
         tokio::time::sleep(wait.mul_f64(rand::random_range(0.5..1.0))).await;
         wait = (wait * 2).min(RETRY_MAX);
     }
@@ -131,7 +129,7 @@ async fn attempt(
     let trust = Trust::from_pem(ca.as_bytes()).map_err(JoinError::Answer)?;
     let mut config = ClientConfig::new(servers.to_vec(), trust);
     config.token = Some(skiff_client::Token::new(token.text()));
-    // To join twice with one key is to join once.
+    // Joining is idempotent for a given key, so it is safe to retry.
     config.writes = Writes::Repeatable;
     config.reply_timeout = ANSWER_MAX;
     let client = Client::new(config).map_err(JoinError::Client)?;
@@ -146,7 +144,7 @@ async fn attempt(
     identity(joined, &made.key)
 }
 
-/// Fetches the CA from a server that nobody vouches for yet, and lets the token vouch for it.
+/// Fetches the CA over an unverified connection, then checks it against the hash in the token.
 async fn fetch_ca(servers: &[Server], token: &JoinToken) -> Result<String, JoinError> {
     let config = ClientConfig::new(servers.to_vec(), Trust::Anything);
     let client = Client::new(config).map_err(JoinError::Client)?;
@@ -179,10 +177,10 @@ fn refusal(error: ClientError, node: &str) -> JoinError {
     }
 }
 
-/// Asks for a new certificate for the same private key (PEM), in the name of the old one.
+/// Requests a new certificate for the same private key (PEM), authenticating with the current certificate.
 ///
 /// # Errors
-/// [`JoinError`]; the old certificate remains good until it expires.
+/// [`JoinError`]. The current certificate stays valid until it expires.
 pub async fn renew(
     client: &Client,
     node: &str,
@@ -200,7 +198,7 @@ pub async fn renew(
     identity(renewed, &made.key)
 }
 
-/// Checks that what came is a certificate that goes with the key.
+/// Builds the identity from the response, and verifies that the certificate matches the key.
 fn identity(joined: Joined, key: &str) -> Result<Identity, JoinError> {
     let Joined {
         certificate,
@@ -265,7 +263,7 @@ mod tests {
             (
                 "a name that is taken",
                 refused(Reason::Conflict, "it is another key's"),
-                "node name n1 cannot be had: it is another key's",
+                "node name n1 is not available: it is another key's",
             ),
             (
                 "anything else",
@@ -275,7 +273,7 @@ mod tests {
             (
                 "a server in trouble is asked again",
                 refused(Reason::InternalError, "no"),
-                "ask the servers",
+                "the request to the servers failed",
             ),
         ];
         for (name, found, expected) in cases {

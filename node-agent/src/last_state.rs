@@ -1,5 +1,5 @@
-//! The last state that the servers sent to the gateway and the DNS server, kept in the data directory. An agent that
-//! starts while there is no leader serves it until the servers answer. Nothing else is decided from it.
+//! Saves the latest state of the gateway and the DNS server in the data directory. An agent that starts while there is
+//! no leader serves this state until a server responds. It is never used for anything else.
 
 mod file;
 #[cfg(test)]
@@ -30,9 +30,9 @@ const DIRECTORY: &str = "last-state";
 /// start does not use them.
 pub(crate) const SERVERS_WAIT: Duration = Duration::from_secs(1);
 
-/// The least and the most time between two writes of a file.
+/// Minimum and maximum interval between two writes of a file.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
-/// Within those bounds, the average write rate of a file under constant change.
+/// Target average write rate of a constantly changing file, subject to the limits in `PAUSE`.
 const BYTES_PER_SECOND: usize = 100_000;
 
 /// The state files of an agent. Cheap to clone.
@@ -50,7 +50,7 @@ struct SavedNetwork {
     catalog: Snapshot,
 }
 
-/// A Secret's namespace and name, and what was read of it.
+/// A Secret's namespace and name, with the data extracted from it.
 type Secret<T> = ((Arc<str>, Arc<str>), T);
 
 #[derive(Serialize, Deserialize)]
@@ -83,7 +83,7 @@ impl SavedGateway {
 }
 
 impl LastState {
-    /// The files of an agent of this cluster.
+    /// Creates the handle for an agent of `cluster`.
     pub(crate) fn new(data_dir: &Path, cluster: &str) -> Self {
         let file = |name| StateFile {
             path: data_dir.join(DIRECTORY).join(name),
@@ -135,12 +135,12 @@ impl LastState {
         });
     }
 
-    /// Removes the gateway's file with its TLS keys.
+    /// Deletes the gateway's file, which contains TLS keys.
     pub(crate) fn forget_gateway(&self) {
         self.gateway.remove();
     }
 
-    /// Writes what has changed since the last write, and stops saving.
+    /// Writes any pending changes and stops saving.
     pub(crate) async fn finish(&self) {
         self.stop.cancel();
         self.writers.close();
@@ -148,7 +148,7 @@ impl LastState {
     }
 }
 
-/// Writes the newest value after each pause in which it has changed, and once more at `stop`.
+/// Saves the latest value whenever it changes, with a pause between writes, and a final time at `stop`.
 async fn keep<T: PartialEq, S: Serialize + Send + 'static>(
     file: &StateFile,
     mut values: watch::Receiver<Arc<T>>,
@@ -158,7 +158,7 @@ async fn keep<T: PartialEq, S: Serialize + Send + 'static>(
     let (mut written, mut is_failing, mut is_last) = (None, false, false);
     loop {
         let value = Arc::clone(&values.borrow_and_update());
-        // Every status update of a node publishes a catalog that equals the one before.
+        // Skip equal values: every node status update republishes an unchanged catalog.
         if written.as_ref() != Some(&value)
             && let Some(saved) = saved(&value)
         {
@@ -190,7 +190,7 @@ async fn keep<T: PartialEq, S: Serialize + Send + 'static>(
     }
 }
 
-/// The pause after a write of so many bytes.
+/// The pause that follows a write of `bytes` bytes.
 fn pause(bytes: usize) -> Duration {
     let seconds = u64::try_from(bytes / BYTES_PER_SECOND).unwrap_or(u64::MAX);
     Duration::from_secs(seconds).clamp(PAUSE.0, PAUSE.1)

@@ -1,24 +1,25 @@
-//! The node agent: pods on containers, probes, statuses, and the connection to the servers.
+//! The node agent: runs pods as containers, probes them, reports their status and maintains the connections to the
+//! servers.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`agent`] | puts everything together: [`run`] |
-//! | [`config`], [`token`], [`identity`], [`join`], [`refusal`] | how an agent is set up and who it is |
+//! | [`agent`] | assembles the agent: [`run`] |
+//! | [`config`], [`token`], [`identity`], [`join`], [`refusal`] | configuration and identity |
 //! | [`desired`], [`pod`] | the pods bound to this node |
-//! | [`runtime`], [`sight`] | what exists, sorted by pod |
-//! | [`machine`] | what agents leave on a machine, and how it goes away |
-//! | [`network`] | the bridge that pods are on, and the way to other nodes' pods |
-//! | [`memory`] | failed starts, verdicts of probes: about pace and words only |
+//! | [`runtime`], [`sight`] | the existing containers, grouped by pod |
+//! | [`machine`] | finds and removes what agents have created on a machine |
+//! | [`network`] | the pod bridge and the routes to other nodes' pods |
+//! | [`memory`] | failed starts, probe results and termination messages |
 //! | [`plan`] | pure: desired × observed × now → actions |
-//! | [`reconcile`], [`work`] | the loop, and the one place where actions are done |
-//! | [`allowance`], [`devices`], [`blueprint`], [`env`], [`fields`], [`refs`], [`volumes`], [`images`] | from a pod's spec to what the runtime is asked for |
-//! | [`handler`], [`probe`] | probes and hooks |
-//! | [`storage`] | what pods take of the disk, and what follows |
-//! | [`report`], [`statuses`], [`events`], [`node`] | what the servers are told |
-//! | [`directory`], [`servers`], [`tunnel`] | which servers there are, and the doors to them |
+//! | [`reconcile`], [`work`] | the reconcile loop and the execution of actions |
+//! | [`allowance`], [`devices`], [`blueprint`], [`env`], [`fields`], [`refs`], [`volumes`], [`images`] | convert a pod's spec into runtime requests |
+//! | [`handler`], [`probe`] | probes and lifecycle hooks |
+//! | [`storage`] | ephemeral storage usage and eviction |
+//! | [`report`], [`statuses`], [`events`], [`node`] | pod statuses, Events and the Node object |
+//! | [`directory`], [`servers`], [`tunnel`] | server discovery, API calls and reverse connections |
 //!
-//! Deciding (`plan`, `report`, the tallies of probes) never waits and reads no clock. Doing never
-//! decides. What exists is never remembered: it is listed.
+//! The code that decides (actions, statuses, probe counters) never blocks or reads a clock. The code that executes
+//! actions makes no decisions. Container state is never cached: each pass lists it from the runtime.
 
 pub mod account;
 pub mod agent;

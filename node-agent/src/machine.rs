@@ -1,16 +1,16 @@
-//! What agents make on a machine, and how all of it goes away: containers and networks of the
-//! Engine, packet rules, routes, the VXLAN device, the process that answers names.
+//! Finds and removes the resources that agents create on a machine: Docker containers and networks, nftables rules,
+//! routes, the VXLAN device and the DNS server.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`note`] | each agent's note: who it is, where its data is, which addresses its cluster uses |
-//! | `look` | what there is |
-//! | [`traces`] | pure: which agent made it, and whether that agent is gone for good |
-//! | `remove` | removes it |
-//! | [`ranges`] | which addresses the machine uses already |
+//! | [`note`] | each agent's record: its name, data directory and the cluster's address ranges |
+//! | `look` | scans the machine for resources |
+//! | [`traces`] | pure: groups resources by agent, and decides whether that agent is permanently gone |
+//! | `remove` | removes resources |
+//! | [`ranges`] | the address ranges already in use on the machine |
 //!
-//! An agent that ends leaves everything as it is, because its pods go on. Traces are removed when a
-//! `skiff dev` ends, and when an administrator asks for it (`skiff node clean`).
+//! An exiting agent leaves everything in place, because its pods keep running. Resources are removed when `skiff dev`
+//! exits, and by `skiff node clean`.
 
 mod look;
 pub mod note;
@@ -24,17 +24,17 @@ pub use note::Note;
 pub use remove::remove;
 pub use traces::{Standing, Traces};
 
-/// Which agent: the name of its cluster on an Engine, and its node. No two agents share both.
+/// Uniquely identifies an agent by its cluster's instance name and its node name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub struct Whose {
-    /// The cluster, as [`instance`](crate::instance) names it.
+    /// The cluster's name, as returned by [`instance`](crate::instance).
     pub instance: String,
     /// The node's name.
     pub node: String,
 }
 
 impl Whose {
-    /// The agent that this name of a network or of a table is made of: `skiff-a1b2c3-node-1`.
+    /// Parses the name of a Docker network or nftables table, such as `skiff-a1b2c3-node-1`.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         let rest = name.strip_prefix("skiff-")?;
@@ -47,7 +47,7 @@ impl Whose {
     }
 }
 
-/// As networks of the Engine and packet rules are called.
+/// The name of the agent's Docker network and nftables table.
 impl std::fmt::Display for Whose {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}-{}", self.instance, self.node)

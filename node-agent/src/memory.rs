@@ -1,5 +1,5 @@
-//! What the agent knows beside the runtime's list: starts that failed, verdicts of probes, last
-//! words of the dead. All of it may be lost with the process; it is only ever about pace and words.
+//! In-memory state that the runtime's container list does not provide: failed starts, probe results and termination
+//! messages. Losing it in a restart is harmless, because it only affects timing and status messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,72 +12,73 @@ use crate::pod::Part;
 use crate::runtime::ContainerId;
 use crate::sight::Sights;
 
-/// The first wait after a failed start, and after a container that ended too soon. Kubernetes'.
+/// Initial back-off after a failed start or an early container exit, as in Kubernetes.
 pub const BACKOFF_FIRST: Duration = Duration::from_secs(10);
 
-/// The longest such wait. Kubernetes'.
+/// Maximum back-off, as in Kubernetes.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(300);
 
-/// Trying again costs one read of an object here, and people wait for it while they repair things.
+/// Retry delay after a configuration or volume error. Short, because a retry costs only an object read and users wait
+/// for their fix to take effect.
 const RETRY_CONFIG: Duration = Duration::from_secs(5);
 
-/// Looking whether the pod network is there, or a predecessor is gone, costs nothing.
+/// Retry delay while waiting for the pod network or a predecessor pod. The check is free.
 const RETRY_NETWORK: Duration = Duration::from_secs(1);
 
-/// How long a failure is shown as itself before it is shown as a back-off.
+/// How long the status shows a failure's own reason before it switches to the back-off reason.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// The name under which a failure of the whole pod is kept.
+/// The container name under which pod-level failures are stored.
 pub const WHOLE_POD: &str = "";
 
-/// Starts that failed, by pod and container; [`WHOLE_POD`] for its sandbox and volumes.
+/// Failed starts, by pod uid and container name. Sandbox and volume failures use [`WHOLE_POD`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Failures(BTreeMap<Arc<str>, BTreeMap<Arc<str>, Failure>>);
 
-/// A start that failed.
+/// A failed start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What failed.
+    /// The step that failed.
     pub kind: FailureKind,
-    /// In the words of whoever refused.
+    /// The underlying error message.
     pub message: Arc<str>,
-    /// The last time that it failed.
+    /// The time of the latest failure.
     pub at: Millis,
-    /// How often in a row; at least 1.
+    /// The number of consecutive failures; at least 1.
     pub count: u32,
 }
 
-/// What failed.
+/// The step of a start that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureKind {
-    /// The pod asks for something that this agent does not do.
+    /// The pod uses a feature that this agent does not support.
     Unsupported,
-    /// A volume could not be made.
+    /// A volume could not be prepared.
     Volume,
-    /// The pod network is not there.
+    /// The pod network is not ready.
     Network,
-    /// A deleted pod may still be writing to its volumes.
+    /// A deleted pod may still be writing to this pod's volumes.
     Predecessor,
-    /// The sandbox could not be made.
+    /// The sandbox could not be created.
     Sandbox,
-    /// The image could not be fetched.
+    /// The image could not be pulled.
     Image,
-    /// The image's name cannot be one.
+    /// The image name is invalid.
     ImageName,
-    /// The image is not here and may not be fetched.
+    /// The image is missing and the pull policy is `Never`.
     ImageNever,
-    /// Something that the container's environment refers to is not there.
+    /// The container's configuration cannot be built, for example because a referenced ConfigMap is missing.
     Config,
-    /// The engine would not create the container.
+    /// Docker could not create the container.
     Create,
-    /// The engine could not start it.
+    /// Docker could not start the container.
     Run,
-    /// Its `postStart` hook failed.
+    /// The container's `postStart` hook failed.
     PostStart,
 }
 
 impl Failure {
-    /// How long to wait before the next try.
+    /// The delay before the next attempt.
     #[must_use]
     pub fn pause(&self) -> Duration {
         match self.kind {
@@ -94,13 +95,13 @@ impl Failure {
         }
     }
 
-    /// When the next try is due; now if the clock was set back behind the failure.
+    /// When the next attempt is due; `now` if the clock was set back to before the failure.
     #[must_use]
     pub fn due(&self, now: Millis) -> Millis {
         due(self.at, self.pause(), now)
     }
 
-    /// The reason shown for the waiting container, in Kubernetes' words.
+    /// The Kubernetes reason to show for the waiting container.
     #[must_use]
     pub fn reason(&self, now: Millis) -> &'static str {
         let fresh = now.since(self.at) < FRESH;
@@ -121,7 +122,7 @@ impl Failure {
         }
     }
 
-    /// When [`Failure::reason`] will change by itself.
+    /// When [`Failure::reason`] switches to the back-off reason.
     #[must_use]
     pub fn fresh_until(&self) -> Millis {
         self.at.after(FRESH)
@@ -129,13 +130,13 @@ impl Failure {
 }
 
 impl Failures {
-    /// The failure of a container's start, or of the whole pod.
+    /// The latest start failure of a container, or of the pod for [`WHOLE_POD`].
     #[must_use]
     pub fn get(&self, uid: &str, container: &str) -> Option<&Failure> {
         self.0.get(uid)?.get(container)
     }
 
-    /// Keeps a failure; counts on if the same thing failed before.
+    /// Records a failure, and increments the count if the previous one was of the same kind.
     pub fn note(&mut self, uid: &Arc<str>, container: &Arc<str>, failure: Failure) {
         let pod = self.0.entry(Arc::clone(uid)).or_default();
         let before = pod
@@ -145,14 +146,14 @@ impl Failures {
         pod.insert(Arc::clone(container), Failure { count, ..failure });
     }
 
-    /// Forgets a container's failure: it started.
+    /// Clears a container's failure after a successful start.
     pub fn clear(&mut self, uid: &str, container: &str) {
         if let Some(pod) = self.0.get_mut(uid) {
             pod.remove(container);
         }
     }
 
-    /// Forgets the failures for want of an image: there are new ones.
+    /// Clears all failures caused by a missing image. Called after new images are loaded.
     pub fn forgive_images(&mut self) {
         for pod in self.0.values_mut() {
             pod.retain(|_, failure| {
@@ -161,45 +162,46 @@ impl Failures {
         }
     }
 
-    /// Forgets the pods that `keep` does not name.
+    /// Keeps only the pods for which `keep` returns true.
     pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.0.retain(|uid, _| keep(uid));
     }
 }
 
-/// The verdicts of probes, by container.
+/// Probe results and other readiness inputs, by container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// What the probes say.
+    /// The probe results.
     pub verdicts: BTreeMap<ContainerId, Verdict>,
-    /// Those that the runtime said have ended, and when, while its list still shows them running.
+    /// Containers that the runtime reported as exited, with the time of the report, while its list still shows them as
+    /// running.
     pub ended: BTreeMap<ContainerId, Instant>,
-    /// Those whose `postStart` hook has not ended yet.
+    /// Containers whose `postStart` hook has not finished yet.
     pub hooked: BTreeSet<ContainerId>,
 }
 
-/// What the probes of a container say.
+/// The current results of a container's probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The startup probe has succeeded.
     pub started: bool,
-    /// The readiness probe succeeds.
+    /// The readiness probe is passing.
     pub ready: bool,
-    /// The liveness or startup probe condemned it.
+    /// Set if the liveness or startup probe has failed.
     pub condemned: Option<Condemned>,
 }
 
-/// The verdict of a probe that a container has to end.
+/// A probe failure that requires killing the container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Condemned {
-    /// For the event.
+    /// The message for the Event.
     pub words: Arc<str>,
-    /// How long it may take to end, if the probe says so.
+    /// The probe's own `terminationGracePeriodSeconds`, if set.
     pub grace: Option<Duration>,
 }
 
 impl Health {
-    /// The verdict on a running container; without probes it is started and ready.
+    /// The probe results of a running container. A container without probes counts as started and ready.
     #[must_use]
     pub fn of(&self, part: &Part, id: &ContainerId) -> Verdict {
         let unknown = || Verdict {
@@ -215,18 +217,19 @@ impl Health {
     }
 }
 
-/// Containers that the agent ends to start them anew: how they end says nothing of their pod. Cheap to clone.
+/// Containers that the agent stops in order to restart them. Their exit code does not affect the pod's outcome. Cheap
+/// to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Renewed(Arc<Mutex<BTreeSet<ContainerId>>>);
 
 impl Renewed {
-    /// This one is about to be ended.
+    /// Records that a container is about to be stopped for a restart.
     pub fn note(&self, id: ContainerId) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         ids.insert(id);
     }
 
-    /// Marks them in what exists, and forgets those that are gone.
+    /// Marks these containers in the observed state, and forgets those that no longer exist.
     pub fn mark(&self, sights: &mut Sights) {
         let mut ids = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if ids.is_empty() {
@@ -242,27 +245,27 @@ impl Renewed {
     }
 }
 
-/// What dead containers said last.
+/// The final output of each exited container.
 pub type LastWords = BTreeMap<ContainerId, LastWord>;
 
-/// What a dead container said last.
+/// The final output of an exited container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LastWord {
-    /// What it left in its termination message file.
+    /// The content of its termination message file.
     pub message: Arc<str>,
-    /// The end of its log, if it failed without leaving a message.
+    /// The end of its log, if it failed without writing a termination message.
     pub log: Arc<str>,
 }
 
-/// `first`, doubled `times`, at most [`BACKOFF_MAX`].
+/// `first` doubled `times` times, capped at [`BACKOFF_MAX`].
 #[must_use]
 pub fn doubled(first: Duration, times: u32) -> Duration {
     let factor = 1_u32.checked_shl(times.min(31)).unwrap_or(u32::MAX);
     first.saturating_mul(factor).min(BACKOFF_MAX)
 }
 
-/// `pause` after `since`; `now` if that lies in the future, since then the clock was set back and
-/// waiting for it could take an hour.
+/// `since + pause`. Returns `now` if `since` is in the future: the clock was set back, and waiting for it could take
+/// very long.
 #[must_use]
 pub fn due(since: Millis, pause: Duration, now: Millis) -> Millis {
     if since > now { now } else { since.after(pause) }

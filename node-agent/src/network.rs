@@ -1,9 +1,9 @@
-//! Ties the node into the cluster's network: the bridge that its pods are on, the routes to other
-//! nodes' pods, the packet rules, and the right to be forwarded.
+//! Connects the node to the cluster network: the pod bridge, routes to other nodes' pods, nftables rules and packet
+//! forwarding.
 //!
-//! The servers give the node a range of addresses; everything here follows from that and from the
-//! catalog. Each part goes on by itself and tells in [`NetworkState`] how it is. Pods wait for
-//! nothing but the bridge, and those that a network policy selects for their rules.
+//! Everything is derived from the node's pod CIDR, which the servers assign, and from the catalog. Each part runs
+//! independently and reports its status in [`NetworkState`]. Pods wait only for the bridge, and for their rules if a
+//! network policy selects them.
 
 mod accept;
 mod bridge;
@@ -37,41 +37,41 @@ pub use state::{NetworkState, Part};
 use crate::machine::Note;
 use crate::runtime::Runtime;
 
-/// The node's part of the network.
+/// The task that sets up and maintains the node's networking.
 pub(crate) struct Network {
-    /// The servers.
+    /// The API client.
     pub(crate) client: Client,
     /// The servers that the agent is connected to.
     pub(crate) connected: watch::Receiver<BTreeSet<Server>>,
-    /// Where the bridge is made.
+    /// The runtime that creates the bridge.
     pub(crate) runtime: Arc<dyn Runtime>,
     /// The node's name.
     pub(crate) node: Arc<str>,
-    /// The node's address; without one no other node reaches it.
+    /// The node's IP address. Without one, other nodes cannot reach its pods.
     pub(crate) address: Option<IpAddr>,
-    /// How other nodes are reached.
+    /// How traffic is routed to other nodes.
     pub(crate) mode: Mode,
     /// The cluster's VXLAN network.
     pub(crate) overlay: Overlay,
-    /// Nodes, services, endpoints.
+    /// The current nodes, services and endpoints.
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
-    /// Where it is told how the network is.
+    /// Publishes the network's status.
     pub(crate) state: watch::Sender<NetworkState>,
-    /// Where it is told up to which revision the catalog is in effect on this node.
+    /// Publishes the catalog revision that this node has applied.
     pub(crate) applied: watch::Sender<Revision>,
-    /// What becomes of network policies.
+    /// The channels for enforcing network policies.
     pub(crate) enforcement: Enforcement,
-    /// Where the machine is told which addresses the cluster has.
+    /// This agent's record, to which the cluster's address ranges are added.
     pub(crate) note: Option<Note>,
-    /// Woken when pods can start, or must move.
+    /// Wakes the reconciler when pods can start or need a new address.
     pub(crate) wake: Arc<Notify>,
 }
 
 impl Network {
-    /// Runs for as long as it is polled. What it has made stays: the pods do as well.
+    /// Runs until dropped. The network setup stays in place afterwards, because the pods keep running.
     pub(crate) async fn run(self) {
         let settings = settings::read(&self.client);
-        // The bridge needs no settings, and pods wait for it.
+        // Set up the bridge without waiting for the settings: it does not need them, and pods are waiting for it.
         let rest = async {
             let settings = settings.await;
             if let Some(note) = &self.note {
@@ -100,7 +100,7 @@ impl Network {
 
     async fn routes(&self, settings: &Settings) {
         let Some(address) = self.address else {
-            let why = "the node has no address: start the agent with --node-ip";
+            let why = "the node has no IP address: start the agent with --node-ip";
             state::trouble(&self.state, Part::Routes, Some(why.to_owned()));
             return;
         };
@@ -118,7 +118,7 @@ impl Network {
     }
 }
 
-/// What is wrong with the routes, if anything is.
+/// An error message about the routes, or `None` if they are all in place.
 fn words(seen: &routes::Seen) -> Option<String> {
     if let Some(error) = &seen.error {
         return Some(error.clone());
@@ -128,14 +128,15 @@ fn words(seen: &routes::Seen) -> Option<String> {
         .iter()
         .map(|(node, why)| format!("{node}: {why}"))
         .collect();
-    (!all.is_empty()).then(|| format!("no way to the pods of {}", all.join("; ")))
+    (!all.is_empty()).then(|| format!("no route to the pods of {}", all.join("; ")))
 }
 
-/// What a node says of itself to others that send it packets: a value, or that there must be none.
+/// The Node annotations that tell other nodes how to send packets to this one. `None` means that the annotation must be
+/// removed.
 #[must_use]
 pub fn annotations(mode: Mode, address: Option<IpAddr>) -> BTreeMap<String, Option<String>> {
     let key = |name: &str| format!("{}{name}", skiff_network::catalog::ANNOTATION_PREFIX);
-    // Direct routes only: nobody may send it anything else.
+    // In direct mode, publish no VTEP address, so that other nodes do not send VXLAN traffic.
     let mac = address.filter(|_| mode != Mode::Direct).map(Mac::of);
     BTreeMap::from([
         (key(plan::MODE), Some(mode.word().to_owned())),

@@ -1,6 +1,5 @@
-//! The node's own object, kept true. The servers made it when the agent joined; whoever deletes it
-//! locks the agent out.
-//! Heartbeats are not here: they ride on the tunnel and never touch the log.
+//! Keeps this node's Node object up to date. The servers create the object when the agent joins, and deleting it locks
+//! the agent out. Heartbeats are separate: they use the tunnel and are never written to the Raft log.
 
 mod address;
 mod conditions;
@@ -32,31 +31,31 @@ use crate::network::NetworkState;
 use crate::reconcile::EngineState;
 use crate::servers::MANAGER;
 
-/// The object is compared with the truth at least this often, whatever the watch says.
+/// Maximum interval between checks of the Node object, even without watch events.
 const RESYNC: Duration = Duration::from_secs(60);
 
-/// The wait after the object could not be written.
+/// Retry delay after a failed update.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Keeps the node's object.
+/// The task that keeps the Node object up to date.
 pub struct NodeKeeper {
-    /// The servers.
+    /// The API client.
     pub client: Client,
-    /// What the object says.
+    /// The machine's properties to report.
     pub facts: Facts,
-    /// How the engine is.
+    /// Whether Docker is reachable.
     pub engine: watch::Receiver<EngineState>,
-    /// How the pod network is.
+    /// The status of the pod network.
     pub network: watch::Receiver<NetworkState>,
-    /// Whether the disk is too full.
+    /// Whether the node is under disk pressure.
     pub disk: watch::Receiver<bool>,
-    /// Whether it was told that the node's gateway is not approved.
+    /// Whether the warning about an unapproved gateway has been issued.
     pub told: bool,
 }
 
 impl NodeKeeper {
-    /// Runs until it is told to stop. A server that is reached again makes it look at once: after
-    /// a time of silence the servers may have written things that are no longer true.
+    /// Runs until `stop`. A reconnect to a server triggers an immediate check, because the servers may have changed the
+    /// Node while it was unreachable.
     pub async fn run(
         mut self,
         mut connected: watch::Receiver<BTreeSet<Server>>,
@@ -72,18 +71,18 @@ impl NodeKeeper {
             match passed {
                 Ok(()) => failing = false,
                 Err(error) if failing || error.is_unauthorized() => {
-                    tracing::debug!(error = %Chain(&error), "still cannot write the node's object");
+                    tracing::debug!(error = %Chain(&error), "still cannot update the Node object");
                 }
                 Err(error) => {
                     failing = true;
-                    tracing::warn!(error = %Chain(&error), "cannot write the node's object; will retry");
+                    tracing::warn!(error = %Chain(&error), "cannot update the Node object; will retry");
                 }
             }
             tokio::select! {
                 () = stop.cancelled() => return,
                 changed = another(&mut connected, &mut reached) => if changed.is_err() { return },
                 event = watcher.next() => if let Err(error) = event {
-                    tracing::debug!(error = %Chain(&error), "cannot follow the node's object");
+                    tracing::debug!(error = %Chain(&error), "cannot watch the Node object");
                 },
                 changed = self.engine.changed() => if changed.is_err() { return },
                 changed = self.network.changed() => if changed.is_err() { return },
@@ -93,10 +92,10 @@ impl NodeKeeper {
         }
     }
 
-    /// Brings the object to what it should be.
+    /// Updates the Node's labels, annotations and status where they differ from the desired values.
     ///
     /// # Errors
-    /// The servers' word; a part may have been written.
+    /// A request failed. The update may be partially applied.
     pub async fn pass(&mut self) -> Result<(), ClientError> {
         let key = Key::cluster(Kind::Node, &self.facts.name);
         let options = WriteOptions::by(MANAGER);
@@ -125,8 +124,8 @@ impl NodeKeeper {
         self.tell_of_gateway(&found).await
     }
 
-    /// Creates an Event if the verdict of the network checks has changed. The condition is the record,
-    /// so a failed attempt is not repeated.
+    /// Creates an Event if the result of the network checks has changed. A failure is not retried, because the
+    /// condition holds the same information.
     async fn report_network_check(&self, health: &Health, found: &Value) {
         let Some((type_, reason, message)) = network_check::event(&health.network.verdict, found)
         else {
@@ -144,7 +143,7 @@ impl NodeKeeper {
         }
     }
 
-    /// Tells once that the node's gateway waits for an administrator's word.
+    /// Warns once, in the log and in an Event, that the node's gateway needs an administrator's approval.
     async fn tell_of_gateway(&mut self, found: &Value) -> Result<(), ClientError> {
         let unapproved = gateway::unapproved(&self.facts, found);
         let was_told = std::mem::replace(&mut self.told, unapproved.is_some());
@@ -165,7 +164,7 @@ impl NodeKeeper {
     }
 }
 
-/// Waits until a server is connected that was not. Cancel-safe.
+/// Waits until a previously disconnected server connects. Cancel-safe.
 async fn another(
     connected: &mut watch::Receiver<BTreeSet<Server>>,
     before: &mut BTreeSet<Server>,

@@ -1,6 +1,6 @@
-//! Percent-encoding, undone: queries of logs and the messages of gRPC servers carry it.
+//! Percent-decoding, for log query strings and gRPC status messages.
 
-/// Undoes percent-encoding; what is not encoded properly stays as it is.
+/// Decodes percent-encoded text. Malformed escapes are left unchanged.
 pub(crate) fn decode(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text;

@@ -1,6 +1,5 @@
-//! Decides what to do for each pod, from what is desired and what exists (step 11 of the walk).
-//! Pure: never reads a clock, never waits, never remembers. Doing a plan and planning again comes
-//! to an empty plan.
+//! Computes the actions for each pod from the desired and the observed state. Pure: never reads a clock, blocks or
+//! keeps state. Repeatedly executing the actions and recomputing them converges to no actions.
 
 mod backoff;
 mod done;
@@ -23,114 +22,114 @@ use crate::pod::{DesiredPod, Pods, Role};
 use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Resources, SandboxId};
 use crate::sight::{Sight, Sights, is_running};
 
-/// How long containers may take to end whose pod went from the servers while this agent did not
-/// listen: nobody waits for them any more, and their replacements may run already.
+/// Grace period for a pod that was deleted from the API while this agent was not watching. Short, because its
+/// replacement may already be running.
 pub const ORPHAN_GRACE: Duration = Duration::from_secs(10);
 
-/// Why a pod failed that used too much of the node, in Kubernetes' word.
+/// Kubernetes' status reason for a pod that was stopped for using too much of the node.
 pub const EVICTED: &str = "Evicted";
 
-/// How long containers may take to end that use too much of the node; the kubelet's own.
+/// Grace period for the containers of an evicted pod, as in the kubelet.
 const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 /// Attempts kept per container: the newest, and the one before for `logs --previous`.
 const ATTEMPTS_KEPT: usize = 2;
 
-/// Everything that a decision rests on.
+/// All inputs needed to compute the actions.
 #[derive(Clone, Copy, Debug)]
 pub struct World<'a> {
     /// The pods bound to this node.
     pub desired: &'a Pods,
-    /// Pods that were deleted without any grace.
+    /// Pods that were force-deleted.
     pub killed: &'a BTreeSet<Arc<str>>,
-    /// What exists.
+    /// The existing sandboxes and containers.
     pub sights: &'a Sights,
-    /// Starts that failed.
+    /// Recent failed starts.
     pub failures: &'a Failures,
-    /// The verdicts of probes.
+    /// The probe results.
     pub health: &'a Health,
-    /// The machine's clock, which is the runtime's as well.
+    /// The current time, on the same clock as the runtime's timestamps.
     pub now: Millis,
 }
 
-/// What to do for one pod, in order; when a step fails, the steps that need it are left out.
+/// The ordered actions for one pod. When one fails, the actions that depend on it are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodPlan {
-    /// The steps.
+    /// The actions, in execution order.
     pub actions: Vec<Action>,
-    /// When time alone will change the decision.
+    /// When to recompute the actions even if nothing else changes, such as at the end of a back-off.
     pub wake_at: Option<Millis>,
 }
 
-/// One step.
+/// One operation on a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Report why the pod waits for another one that writes its data.
+    /// Report, with this message, that the pod waits for a deleted pod that may still write to its volumes.
     AwaitPredecessor(String),
-    /// Make volumes and sandbox.
+    /// Prepare the volumes and start the sandbox.
     StartSandbox {
-        /// Which sandbox of the pod.
+        /// The sandbox's attempt number.
         attempt: u32,
     },
     /// Create and start a container in the pod's sandbox.
     StartContainer {
-        /// Its name in the pod.
+        /// The container's name in the pod.
         name: Arc<str>,
-        /// Which attempt.
+        /// The container's attempt number.
         attempt: u32,
     },
-    /// Give a running container other bounds.
+    /// Change the resources of a running container.
     Resize {
-        /// The engine's id.
+        /// The container's id in the runtime.
         id: ContainerId,
-        /// All bounds that it shall have.
+        /// The complete new resource settings.
         resources: Resources,
     },
-    /// End containers, all at the same time.
+    /// Stop these containers concurrently.
     Stop(Vec<Stop>),
-    /// Remove a container that does not run.
+    /// Remove a container that is not running.
     RemoveContainer(ContainerId),
     /// Remove a sandbox, running or not.
     RemoveSandbox(SandboxId),
     /// Remove the pod's directory with its volumes.
     RemoveVolumes,
-    /// Tell the servers that nothing is left of the pod.
+    /// Tell the servers that the pod is fully removed from this node.
     ConfirmDeletion,
 }
 
-/// A container to end.
+/// A container to stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stop {
-    /// The engine's id.
+    /// The container's id in the runtime.
     pub id: ContainerId,
-    /// Its name in the pod.
+    /// The container's name in the pod.
     pub name: Arc<str>,
-    /// How long it may take, hooks included.
+    /// The grace period, including the `preStop` hook.
     pub grace: Duration,
-    /// Why it has to end.
+    /// The reason for stopping it.
     pub why: Why,
 }
 
-/// Why a container has to end.
+/// Why a container must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Why {
     /// Its pod is being deleted.
     Deleted,
-    /// Its pod is gone from the servers.
+    /// Its pod no longer exists in the API.
     Orphaned,
-    /// A probe condemned it.
+    /// Its liveness or startup probe failed.
     Unhealthy(Condemned),
     /// Its definition has changed.
     Changed,
-    /// Its pod has come to its end, or has reached its deadline.
+    /// Its pod has finished, was evicted or has reached its deadline.
     Finished,
-    /// Its sandbox is dead: it has no network any more.
+    /// Its sandbox has died, so it has no network.
     SandboxLost,
-    /// Somebody has started it again when another attempt had taken its place.
+    /// It is an old attempt that was restarted outside the agent after a newer attempt replaced it.
     Doubled,
 }
 
-/// What to do for every pod that needs something done.
+/// Computes the actions for all pods. Omits pods that need neither an action nor a wake-up.
 #[must_use]
 pub fn plan(world: &World<'_>) -> BTreeMap<Arc<str>, PodPlan> {
     let desired = world.desired.iter().map(|(uid, pod)| {
@@ -154,7 +153,7 @@ pub fn plan(world: &World<'_>) -> BTreeMap<Arc<str>, PodPlan> {
         .collect()
 }
 
-/// What to do for one pod that is bound to this node.
+/// Computes the actions for one pod that is bound to this node.
 #[must_use]
 pub fn plan_pod(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> PodPlan {
     if let Some(grace) = pod.deletion {
@@ -170,7 +169,7 @@ pub fn plan_pod(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> PodPlan {
     plan
 }
 
-/// Whether the pod has come to its end: nothing of it will be started again.
+/// Whether the pod has terminated, so that none of its containers will start again.
 #[must_use]
 pub fn is_over(pod: &DesiredPod, sight: &Sight, now: Millis) -> bool {
     pod.terminal
@@ -180,7 +179,7 @@ pub fn is_over(pod: &DesiredPod, sight: &Sight, now: Millis) -> bool {
         || has_run_out(pod, sight)
 }
 
-/// An init container failed and may not be tried again.
+/// Whether an init container has failed and will not be retried.
 #[must_use]
 pub fn has_failed_init(pod: &DesiredPod, sight: &Sight) -> bool {
     pod.parts
@@ -189,7 +188,7 @@ pub fn has_failed_init(pod: &DesiredPod, sight: &Sight) -> bool {
         .any(|part| last_exit(sight, part) != Some(0) && is_finished(pod, sight, part))
 }
 
-/// Every main container has ended and none will be started again.
+/// Whether all main containers have exited and none will be restarted.
 #[must_use]
 pub fn has_run_out(pod: &DesiredPod, sight: &Sight) -> bool {
     let mut mains = pod
@@ -200,8 +199,8 @@ pub fn has_run_out(pod: &DesiredPod, sight: &Sight) -> bool {
     mains.peek().is_some() && mains.all(|part| is_finished(pod, sight, part))
 }
 
-/// Ends what still runs of a pod that is over, and frees its sandbox; dead containers stay for
-/// their logs until the pod is deleted.
+/// Stops the remaining containers of a terminated pod and removes its sandbox. Exited containers are kept for their
+/// logs until the pod is deleted.
 fn settle(pod: &DesiredPod, sight: &Sight) -> PodPlan {
     let grace = match pod.evicted {
         Some(_) => pod.grace.min(EVICTION_GRACE),
@@ -227,8 +226,8 @@ fn settle(pod: &DesiredPod, sight: &Sight) -> PodPlan {
     }
 }
 
-/// Whether a pod that took too much of the node is to give all of it back. Its logs go as well, as
-/// with Kubernetes; the servers must know before how its containers ended.
+/// Whether an evicted pod's containers and volumes can now be removed. This deletes its logs too, as in Kubernetes, so
+/// the servers must first have its containers' final states.
 fn is_given_up(pod: &DesiredPod, sight: &Sight) -> bool {
     let status = pod.wire.status.as_ref();
     let reason = status.and_then(|status| status.reason.as_deref());
@@ -241,8 +240,8 @@ fn is_given_up(pod: &DesiredPod, sight: &Sight) -> bool {
     pod.terminal && reason == Some(EVICTED) && !sight.is_empty() && ended.all(is_known)
 }
 
-/// Ends a pod, and then removes it; the two are separate passes so that the way its containers
-/// ended can be reported in between.
+/// Stops a deleted pod, then removes it. These are separate passes, so that the containers' exit statuses can be
+/// reported in between.
 fn delete(pod: &DesiredPod, sight: &Sight, grace: Duration) -> PodPlan {
     let mut actions = stop_all(Some(pod), sight, grace, &Why::Deleted);
     if actions.is_empty() {
@@ -255,7 +254,7 @@ fn delete(pod: &DesiredPod, sight: &Sight, grace: Duration) -> PodPlan {
     }
 }
 
-/// Ends and removes what belongs to no pod that should be here.
+/// Stops and removes the containers of a pod that is no longer in the desired state.
 fn orphan(sight: &Sight, grace: Duration) -> PodPlan {
     let mut actions = stop_all(None, sight, grace, &Why::Orphaned);
     actions.extend(remove_all(sight));
@@ -266,7 +265,7 @@ fn orphan(sight: &Sight, grace: Duration) -> PodPlan {
     }
 }
 
-/// How long the containers of a pod may take to end that is gone from the servers.
+/// The grace period of a pod that no longer exists in the API: zero if it was force-deleted.
 #[must_use]
 pub fn orphan_grace(killed: &BTreeSet<Arc<str>>, uid: &str) -> Duration {
     if killed.contains(uid) {
@@ -276,7 +275,7 @@ pub fn orphan_grace(killed: &BTreeSet<Arc<str>>, uid: &str) -> Duration {
     }
 }
 
-/// Main containers end together; the sidecars, which serve them, end after them, last one first.
+/// Stops all non-sidecar containers together, then the sidecars one by one in reverse start order.
 fn stop_all(pod: Option<&DesiredPod>, sight: &Sight, grace: Duration, why: &Why) -> Vec<Action> {
     let role = |container: &ObservedContainer| {
         let name = &container.container.name;
@@ -319,7 +318,7 @@ fn remove_sandboxes(sight: &Sight) -> impl Iterator<Item = Action> {
         .map(|sandbox| Action::RemoveSandbox(sandbox.id.clone()))
 }
 
-/// Dead containers beyond those that are kept.
+/// Removes the non-running attempts that are older than the newest `ATTEMPTS_KEPT`.
 fn garbage(sight: &Sight) -> impl Iterator<Item = Action> {
     sight.containers.values().flat_map(|attempts| {
         let old = attempts.len().saturating_sub(ATTEMPTS_KEPT);
@@ -331,7 +330,7 @@ fn garbage(sight: &Sight) -> impl Iterator<Item = Action> {
     })
 }
 
-/// The exit code of a container that has ended.
+/// The exit code of a container, if it has exited.
 #[must_use]
 pub fn exit_code(container: &ObservedContainer) -> Option<i64> {
     match container.state {

@@ -1,5 +1,5 @@
-//! A pod as the agent wants to see it: the wire form read once, with the parts that deciding needs.
-//! Reads, never judges: what the agent cannot do is refused where it would be done.
+//! The agent's parsed view of a Pod, with the fields needed to compute actions. Parsing does not validate: unsupported
+//! features are rejected when the pod starts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,87 +12,87 @@ use skiff_api::{Millis, Unmet};
 use crate::resize::Pending;
 use crate::runtime::PodRef;
 
-/// Kubernetes' own default of `terminationGracePeriodSeconds`.
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
 const GRACE_DEFAULT: Duration = Duration::from_secs(30);
 
-/// The pods that should run here, by uid.
+/// The pods that should run on this node, by uid.
 pub type Pods = BTreeMap<Arc<str>, Arc<DesiredPod>>;
 
 /// A pod bound to this node.
 #[derive(Clone, Debug)]
 pub struct DesiredPod {
-    /// Which pod.
+    /// The pod's namespace, name and uid.
     pub pod: PodRef,
-    /// Everything else about it.
+    /// The full API object.
     pub wire: Pod,
-    /// What is done when one of its containers ends.
+    /// The pod's restart policy.
     pub restart: RestartPolicy,
-    /// Its containers in the order of their start: init containers and sidecars, then the others.
+    /// The pod's containers in start order: init containers and sidecars, main containers, ephemeral containers.
     pub parts: Vec<Part>,
-    /// Its ephemeral containers, in the type of the others.
+    /// The pod's ephemeral containers, converted to the regular `Container` type.
     pub ephemeral: Vec<Container>,
-    /// Set while it is being deleted: how long its containers may take to end.
+    /// The deletion grace period; set only while the pod is being deleted.
     pub deletion: Option<Duration>,
-    /// How long its containers may take to end for other reasons.
+    /// The grace period for stopping containers for any reason other than deletion.
     pub grace: Duration,
-    /// The servers know it as Succeeded or Failed: nothing of it may run again.
+    /// The pod's phase in the API is `Succeeded` or `Failed`, so none of its containers may run again.
     pub terminal: bool,
-    /// When `activeDeadlineSeconds` ends it.
+    /// When `activeDeadlineSeconds` expires.
     pub deadline: Option<Millis>,
-    /// What it asks for that no node does: it is refused. Told by whoever has the pod's JSON.
+    /// Unsupported fields that prevent the pod from running. Filled in by the caller, which has the pod's raw JSON.
     pub unmet: Vec<Unmet>,
-    /// Why this node ends it, if it does.
+    /// The eviction message, if this node is evicting the pod.
     pub evicted: Option<Arc<str>>,
-    /// Why its containers do not get the resources that they ask for, if they do not.
+    /// Why a requested resize is not granted, if one is pending.
     pub pending: Option<Pending>,
 }
 
 /// `restartPolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(missing_docs, reason = "the variants are Kubernetes' values")]
 pub enum RestartPolicy {
     Always,
     OnFailure,
     Never,
 }
 
-/// What a container is for its pod.
+/// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Runs to its end before the next one starts.
+    /// An init container: runs to completion before the next one starts.
     Init,
-    /// An init container with `restartPolicy: Always`: starts in its turn and stays.
+    /// An init container with `restartPolicy: Always`: starts in init order and keeps running.
     Sidecar,
     /// One of `spec.containers`.
     Main,
-    /// Added to the running pod: runs once, and counts for neither phase nor readiness.
+    /// An ephemeral container: runs once, and affects neither the pod's phase nor its readiness.
     Ephemeral,
 }
 
-/// A container of a pod, as far as deciding needs it.
+/// The properties of a container that are needed to compute actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
-    /// Its name in the pod.
+    /// The container's name in the pod.
     pub name: Arc<str>,
-    /// What it is for.
+    /// The container's role.
     pub role: Role,
-    /// The fingerprint of what needs a new container when it changes.
+    /// A hash of the fields whose change requires a new container.
     pub hash: Arc<str>,
-    /// It asks for other resources than it has by its status.
+    /// The resources in the spec differ from those in the status.
     pub is_resized: bool,
-    /// It counts as started only after its startup probe succeeded.
+    /// The container has a startup probe.
     pub has_startup: bool,
-    /// It is ready only while its readiness probe succeeds.
+    /// The container has a readiness probe.
     pub has_readiness: bool,
-    /// The attempts that the servers have heard of; a new one gets at least this number, so that
-    /// counts survive the removal of containers behind the agent's back.
+    /// The number of attempts according to the pod's status. A new attempt gets at least this number, so that restart
+    /// counts survive containers being removed outside the agent.
     pub attempts_known: u32,
-    /// How the newest attempt that the servers have heard of has ended, if it has.
+    /// The newest attempt's exit code according to the pod's status, if it has exited.
     pub known_exit: Option<i64>,
 }
 
 impl DesiredPod {
-    /// Reads a pod; none without a uid, a name and a spec, which no server sends.
+    /// Parses a pod. Returns `None` if the uid, name or spec is missing, which never happens with a pod from a server.
     #[must_use]
     pub fn read(wire: Pod) -> Option<Self> {
         let meta = &wire.metadata;
@@ -137,7 +137,7 @@ impl DesiredPod {
         })
     }
 
-    /// Its spec; empty if it has none, which [`DesiredPod::read`] does not let through.
+    /// The pod's spec. The empty fallback is never used, because [`DesiredPod::read`] requires a spec.
     #[must_use]
     pub fn spec(&self) -> std::borrow::Cow<'_, PodSpec> {
         match &self.wire.spec {
@@ -146,19 +146,19 @@ impl DesiredPod {
         }
     }
 
-    /// One of its containers by name.
+    /// Looks up a container's summary by name.
     #[must_use]
     pub fn part(&self, name: &str) -> Option<&Part> {
         self.parts.iter().find(|part| &*part.name == name)
     }
 
-    /// The wire form of one of its containers.
+    /// Looks up a container's spec by name.
     #[must_use]
     pub fn container(&self, name: &str) -> Option<&Container> {
         self.containers().find(|container| container.name == name)
     }
 
-    /// The wire forms of all its containers, in the order of [`DesiredPod::parts`].
+    /// The specs of all containers, in the order of [`DesiredPod::parts`].
     pub fn containers(&self) -> impl Iterator<Item = &Container> {
         let spec = self.wire.spec.iter();
         spec.flat_map(|spec| {
@@ -170,13 +170,13 @@ impl DesiredPod {
         })
     }
 
-    /// The status that the servers have of one of its containers.
+    /// A container's status, as last stored on the servers.
     #[must_use]
     pub fn known_status(&self, name: &str) -> Option<&ContainerStatus> {
         known(self.wire.status.as_ref(), name)
     }
 
-    /// Whether the machine's own network is used.
+    /// Whether the pod uses the host's network.
     #[must_use]
     pub fn host_network(&self) -> bool {
         self.wire
@@ -219,7 +219,7 @@ fn part(container: &Container, role: Role, status: Option<&PodStatus>) -> Part {
     }
 }
 
-/// How many attempts a status speaks of: none if the container was never created.
+/// The number of attempts according to a status; 0 if the container was never created.
 fn attempts(status: &ContainerStatus) -> u32 {
     let created = status
         .container_id
@@ -234,7 +234,7 @@ fn attempts(status: &ContainerStatus) -> u32 {
     }
 }
 
-/// The exit code that a status speaks of, if the container's state is that it ended.
+/// The exit code in a status, if its state is `terminated`.
 fn exit_code(status: &ContainerStatus) -> Option<i64> {
     let ended = status.state.as_ref()?.terminated.as_ref()?;
     Some(ended.exit_code.into())
@@ -249,8 +249,8 @@ fn known<'a>(status: Option<&'a PodStatus>, name: &str) -> Option<&'a ContainerS
         .find(|container| container.name == name)
 }
 
-/// Of the fields of a running pod's container, only the image and the resources may change. Resources
-/// count if their `resizePolicy` says that the container is to start again.
+/// Hashes the mutable fields that require a container restart: the image, and resources whose `resizePolicy` is
+/// `RestartContainer`.
 fn fingerprint(container: &Container) -> String {
     let mut text = container.image.clone().unwrap_or_default();
     let policies = container.resize_policy.iter().flatten();
@@ -275,7 +275,7 @@ fn deadline(spec: &PodSpec, status: Option<&PodStatus>) -> Option<Millis> {
     Some(Millis(start.0.as_millisecond()).after(active))
 }
 
-/// A number of seconds as the wire carries it; none for a negative one.
+/// Converts seconds from the API to a duration. Negative values become zero.
 pub(crate) fn seconds(value: i64) -> Duration {
     Duration::from_secs(u64::try_from(value).unwrap_or(0))
 }

@@ -1,23 +1,23 @@
-//! What the containers of a pod may use together. Pure.
+//! Computes the combined resource limit of a pod's containers. Pure.
 
 use skiff_api::k8s_openapi::api::core::v1::Container;
 use skiff_api::quantity;
 
 use crate::pod::{DesiredPod, Role};
 
-/// The limits of a pod's containers on one resource, taken together as Kubernetes does.
+/// The combined limit of a pod's containers on one resource, by Kubernetes' rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PodLimit {
-    /// The most that they may use at any time, in whole units.
+    /// The peak combined limit, in whole units.
     pub amount: i64,
-    /// Whether any of them has a limit.
+    /// Whether any container has a limit.
     pub is_set: bool,
-    /// Whether all of them have one.
+    /// Whether all containers have a limit.
     pub is_complete: bool,
 }
 
 impl PodLimit {
-    /// The limit of a pod on a resource as `memory`.
+    /// Computes a pod's limit on a resource such as `memory`.
     #[must_use]
     pub fn of(pod: &DesiredPod, resource: &str) -> Self {
         let (mut steady, mut peak) = (0_i64, 0);
@@ -28,7 +28,7 @@ impl PodLimit {
             is_complete &= own.is_some() || part.role == Role::Ephemeral;
             let with = steady.saturating_add(own.unwrap_or(0));
             match part.role {
-                // It runs beside the sidecars before it, and has ended when the next one starts.
+                // An init container runs alongside earlier sidecars, and exits before the next container starts.
                 Role::Init => peak = peak.max(with),
                 Role::Sidecar | Role::Main => steady = with,
                 Role::Ephemeral => {}
@@ -42,7 +42,7 @@ impl PodLimit {
     }
 }
 
-/// A container's own limit on a resource, in whole units; zero is none.
+/// A container's limit on a resource, in whole units. A limit of zero counts as unset.
 #[must_use]
 pub fn limit(container: &Container, resource: &str) -> Option<i64> {
     let limits = container.resources.as_ref()?.limits.as_ref()?;

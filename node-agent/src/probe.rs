@@ -1,5 +1,5 @@
-//! Probes: when they run, and what their results come to. The counting is pure; one task per
-//! container runs its probes and writes its verdict on the board that deciding reads.
+//! Schedules probes and evaluates their results. One task per container runs its probes and writes the results to
+//! shared state that the reconciler reads. The threshold counting is pure.
 
 mod board;
 mod tally;
@@ -21,15 +21,15 @@ use crate::memory::{Condemned, Verdict};
 use crate::pod::{DesiredPod, seconds};
 use board::Board;
 
-/// The pauses after the first failures of a new container's readiness probe. Most programs listen a moment after their
-/// start, and shall not wait a whole period for it. Kubernetes, too, probes what is not ready out of turn.
+/// Retry delays after the first failures of a new container's readiness probe. Most programs start listening within
+/// moments and should not wait a full period. Kubernetes also probes unready containers early.
 const FIRST_PAUSES: [Duration; 3] = [
     Duration::from_millis(100),
     Duration::from_millis(200),
     Duration::from_millis(400),
 ];
 
-/// What a probe is for.
+/// The kind of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Purpose {
     Startup,
@@ -47,7 +47,7 @@ impl Purpose {
     }
 }
 
-/// A probe with its defaults filled in.
+/// A probe's settings with defaults applied.
 #[derive(Clone, Debug)]
 struct Plan {
     handler: Handler,
@@ -80,23 +80,23 @@ impl Plan {
     }
 }
 
-/// The probes of one running container.
+/// Runs the probes of one container.
 struct Prober {
     pod: Arc<DesiredPod>,
     container: Container,
     target: Target,
-    /// How long the container had been running when the prober was made.
+    /// How long the container had been running when the prober was created.
     age: Duration,
-    /// When that was.
+    /// When the prober was created.
     made: Instant,
     events: Events,
     board: Arc<Board>,
-    /// Notified when a container that was ready has to prove it again, at once.
+    /// Notified when a ready container must pass its readiness probe again immediately.
     recheck: Arc<Notify>,
 }
 
 impl Prober {
-    /// Runs all probes of the container until it is dropped or condemned.
+    /// Runs all of the container's probes until dropped.
     async fn run(self, known: Verdict) {
         if let (Some(probe), false) = (&self.container.startup_probe, known.started) {
             self.watch(Purpose::Startup, probe, &[], Tally::default())
@@ -119,7 +119,7 @@ impl Prober {
         tokio::join!(liveness, readiness);
     }
 
-    /// Runs the readiness probe without end, and starts it over for each recheck.
+    /// Runs the readiness probe forever, restarting it on each recheck.
     async fn watch_readiness(&self, probe: &Probe, is_ready: bool) {
         let mut pauses: &[Duration] = if is_ready { &[] } else { &FIRST_PAUSES };
         let mut tally = Tally::default();
@@ -132,8 +132,8 @@ impl Prober {
         }
     }
 
-    /// Runs one probe; a startup probe until it has succeeded, the others without end. Until the first success,
-    /// `pauses` take the place of the period.
+    /// Runs one probe: a startup probe until it succeeds, the others forever. Until the first success, the delays in
+    /// `pauses` replace the period.
     async fn watch(
         &self,
         purpose: Purpose,
@@ -150,9 +150,9 @@ impl Prober {
             pace.tick().await;
             let result = plan.handler.run(&self.target, plan.timeout).await;
             let news = match &result {
-                // Nothing was learnt: the runtime failed, not the container.
+                // Do not count this result: the runtime failed, not the container.
                 Err(HandlerError::Unknown(why)) => {
-                    tracing::debug!(pod = %self.pod.pod, why, "a probe could not be run");
+                    tracing::debug!(pod = %self.pod.pod, why, "cannot run a probe");
                     continue;
                 }
                 Ok(Answer::Good) => None,
@@ -201,7 +201,7 @@ impl Prober {
     }
 }
 
-/// How long a container has been running, by the machine's clock; nothing if the clock went back.
+/// How long a container has been running by the wall clock; zero if the clock was set back.
 fn age(started_at: Millis, now: Millis) -> Duration {
     now.since(started_at)
 }

@@ -1,5 +1,5 @@
-//! The loop that makes what exists what is desired: look, plan, do, report. Woken, never told:
-//! each pass starts from the runtime's list, and the next pass is the retry.
+//! The reconcile loop: lists containers, computes actions, executes them and reports statuses. Wake-ups carry no data:
+//! each pass starts from the runtime's list, and the next pass retries anything that failed.
 
 mod flights;
 mod outage;
@@ -35,79 +35,78 @@ pub(crate) use outage::listen;
 use repeats::Repeats;
 use words::Words;
 
-/// The harm of a lost wake-up lasts no longer than this.
+/// Maximum interval between passes. Limits the delay after a lost wake-up.
 const RESYNC: Duration = Duration::from_secs(10);
 
-/// While the engine is away, it is looked for this often.
+/// Retry interval while Docker is unreachable.
 const ENGINE_RETRY: Duration = Duration::from_secs(1);
 
-/// Wake-ups that come closer together are taken as one: each pass lists every container.
+/// Minimum interval between passes. Coalesces wake-ups, because each pass lists every container.
 const PASS_GAP: Duration = Duration::from_millis(50);
 
-/// An engine tells of a death some time before its list shows it: it is looked at again so long
-/// after a wake-up.
+/// Extra passes run at these delays after a wake-up, because Docker reports an exit before its list shows it.
 const SECOND_LOOKS: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
 
-/// Where listing is slow, passes take no more than one part in so many of the time; the engine has
-/// better things to do, above all while it starts many containers.
+/// The interval between passes is at least this multiple of a pass's duration. Limits the load on a slow Docker daemon,
+/// especially while it starts many containers.
 const PASS_SHARE: u32 = 6;
 
-/// But however slow it is, a pass is not put off for longer.
+/// Upper limit on the interval that `PASS_SHARE` imposes.
 const PASS_GAP_MAX: Duration = Duration::from_secs(1);
 
-/// How often the files of volumes are compared with the objects they come from.
+/// Interval between refreshes of volume files from their ConfigMaps, Secrets and other sources.
 const REFRESH: Duration = Duration::from_secs(30);
 
-/// How the engine is, for the node's Ready condition; none before the first look.
+/// Whether Docker is reachable, for the node's Ready condition; `None` before the first pass.
 pub type EngineState = Option<Result<(), String>>;
 
-/// What other parts of the agent may look at: the newest pass's view.
+/// The state seen by the latest pass, published to the rest of the agent.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// What the servers want.
+    /// The desired state.
     pub desired: Desired,
-    /// What exists.
+    /// The existing sandboxes and containers.
     pub sights: Arc<Sights>,
 }
 
-/// The loop's belongings.
+/// The reconcile loop with its inputs and outputs.
 pub struct Reconciler {
-    /// What work on pods is done with.
+    /// The shared dependencies for executing actions.
     pub tools: Arc<Tools>,
-    /// What the servers want.
+    /// The desired state.
     pub desired: watch::Receiver<Desired>,
     /// Notified when something may have changed.
     pub wake: Arc<Notify>,
-    /// The verdicts of probes.
+    /// The node's probes.
     pub probes: Probes,
-    /// Where statuses go.
+    /// The queue of pod statuses to send.
     pub statuses: Statuses,
-    /// The runtime's name.
+    /// The runtime's name, used as the scheme of container ids.
     pub scheme: String,
-    /// Where the newest view is shown.
+    /// Publishes the state seen by the latest pass.
     pub view: watch::Sender<View>,
-    /// Where the engine's state is shown.
+    /// Publishes whether Docker is reachable.
     pub engine: watch::Sender<EngineState>,
 }
 
-/// What the loop remembers between passes: work under way, and words. Never what exists.
+/// State kept between passes, such as running tasks and termination messages. Never the container list.
 #[derive(Default)]
 struct Between {
     flights: Flights,
     repeats: Repeats,
     words: Words,
     outage: Outage,
-    /// Pods whose deletion was confirmed; the watch will say so too.
+    /// Pods whose deletion this agent has confirmed, until the watch reports them as gone.
     confirmed: BTreeSet<Arc<str>>,
-    /// Pods whose passed deadline has its Event.
+    /// Pods that already have a `DeadlineExceeded` Event.
     overdue: BTreeSet<Arc<str>>,
     refreshed: Option<Instant>,
-    /// The last wake-up.
+    /// The time of the last wake-up.
     woken: Option<Instant>,
 }
 
 impl Reconciler {
-    /// Runs until it is told to stop; containers are left as they are.
+    /// Runs until `stop`. Containers keep running afterwards.
     pub async fn run(mut self, stop: CancellationToken) {
         let mut between = Between::default();
         loop {
@@ -115,7 +114,7 @@ impl Reconciler {
             let next = match self.pass(&mut between).await {
                 Ok(next) => next,
                 Err(error) => {
-                    tracing::debug!(error = %Chain(&error), "pass failed; will retry");
+                    tracing::debug!(error = %Chain(&error), "reconcile pass failed; will retry");
                     ENGINE_RETRY
                 }
             };
@@ -137,7 +136,7 @@ impl Reconciler {
         }
     }
 
-    /// One pass. Returns when time alone will make the next one necessary.
+    /// Runs one pass. Returns the delay until the next pass is needed even without a wake-up.
     async fn pass(&mut self, between: &mut Between) -> Result<Duration, RuntimeError> {
         let mut sights = sort(self.list(between).await?);
         self.tools.network.borrow().condemn(&mut sights);
@@ -174,7 +173,8 @@ impl Reconciler {
         Ok(wake_at.map_or(RESYNC, |at| at.since(now).min(RESYNC)))
     }
 
-    /// Plans, and sets off the work for every pod that has none under way.
+    /// Computes the actions, and starts a task for each pod that has actions and no running task. Returns the next
+    /// wake-up time.
     fn work(
         &self,
         between: &mut Between,
@@ -235,8 +235,8 @@ impl Reconciler {
         wake_at
     }
 
-    /// Says of pods that are not ready any more, by what the last list showed. The Engine is busy with
-    /// the end just now, and for as long as it takes to list, services would go on sending there.
+    /// Reports pods with exited containers as unready right away, using the previous list. Docker is slow to list while
+    /// it handles an exit, and Services would keep sending traffic to the pod meanwhile.
     fn report_ends(&self, between: &Between) {
         if self.probes.take_ends() && !between.outage.is_on() {
             let view = self.view.borrow().clone();
@@ -264,7 +264,7 @@ impl Reconciler {
         let statuses = pods.filter_map(|pod| {
             let missing = Sight::empty(pod.pod.clone());
             let sight = sights.get(&pod.pod.uid).unwrap_or(&missing);
-            // Nothing is left to be told of a pod that is being removed.
+            // A deleted pod with no containers left has no status to report.
             if pod.deletion.is_some() && sight.is_empty() {
                 return None;
             }
@@ -283,7 +283,7 @@ impl Reconciler {
         statuses.collect()
     }
 
-    /// Records one Event for each pod that its deadline ends.
+    /// Records one Event for each pod that exceeds its `activeDeadlineSeconds`.
     fn tell_deadlines(&self, between: &mut Between, desired: &Desired, now: Millis) {
         between.overdue.retain(|uid| desired.pods.contains_key(uid));
         for (uid, pod) in &desired.pods {
@@ -295,7 +295,7 @@ impl Reconciler {
         }
     }
 
-    /// Drops what concerns pods that are no more.
+    /// Drops the state kept for pods that no longer exist.
     fn forget(&self, between: &mut Between, desired: &Desired, sights: &Sights) {
         self.tools
             .failures()
@@ -306,7 +306,7 @@ impl Reconciler {
         if between.refreshed.is_some() {
             return;
         }
-        // Directories of pods that went while no agent was here.
+        // On the first pass, remove the directories of pods that were deleted while no agent was running.
         for uid in self.tools.volumes.stored() {
             if !desired.pods.contains_key(&*uid) && !sights.contains_key(&*uid) {
                 let tools = Arc::clone(&self.tools);
@@ -315,7 +315,7 @@ impl Reconciler {
         }
     }
 
-    /// Brings the files of volumes up to date, beside the loop and not too often.
+    /// Refreshes volume files in background tasks, at most once per `REFRESH`.
     fn refresh(&self, between: &mut Between, desired: &Desired) {
         let due = between
             .refreshed
@@ -348,7 +348,7 @@ impl Reconciler {
     }
 }
 
-/// How long the containers that are ended by these steps may take; none if things are started.
+/// The longest grace period among the stop actions; `None` if the actions start anything.
 fn patience(actions: &[Action]) -> Option<Duration> {
     let mut longest = Duration::ZERO;
     for action in actions {
@@ -372,14 +372,14 @@ fn patience(actions: &[Action]) -> Option<Duration> {
 }
 
 impl Between {
-    /// How long after a pass the next second look at what woke the loop is due.
+    /// The delay from the start of `pass` to the next extra pass in `SECOND_LOOKS`, if any remains.
     fn second_look(&self, pass: Instant) -> Option<Duration> {
         let woken = self.woken?;
         let looks = SECOND_LOOKS.iter().map(|after| woken + *after);
         looks.filter(|at| *at > pass).map(|at| at - pass).min()
     }
 
-    /// Takes note of work that has ended.
+    /// Records the outcomes of finished pod tasks.
     fn note(&mut self, landed: Vec<flights::Landed>) {
         let now = Instant::now();
         for ended in &landed {

@@ -1,4 +1,4 @@
-//! ConfigMaps and Secrets as pods refer to them: which ones are needed, and what they hold.
+//! References from pods to ConfigMaps and Secrets, and the data fetched for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,26 +9,26 @@ use skiff_api::Kind;
 
 use crate::account::Terms;
 
-/// An object that holds configuration, in the pod's own namespace.
+/// A reference to a ConfigMap or Secret in the pod's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ref {
     /// ConfigMap or Secret.
     pub kind: RefKind,
-    /// Its name.
+    /// The object's name.
     pub name: String,
 }
 
-/// The two kinds of such objects.
+/// The kind of a referenced object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefKind {
-    /// Plain.
+    /// A ConfigMap.
     ConfigMap,
-    /// Not to be shown.
+    /// A Secret.
     Secret,
 }
 
 impl RefKind {
-    /// The kind in the API.
+    /// The corresponding API kind.
     #[must_use]
     pub const fn kind(self) -> Kind {
         match self {
@@ -37,7 +37,7 @@ impl RefKind {
         }
     }
 
-    /// As messages name it.
+    /// The kind's name in error messages.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -47,19 +47,19 @@ impl RefKind {
     }
 }
 
-/// What an object holds, by key.
+/// An object's data, by key.
 pub type Data = BTreeMap<String, Vec<u8>>;
 
-/// The two fields of an object.
+/// The decoded data fields of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Held {
-    /// What variables and volumes are made from.
+    /// The `data` field, used by both environment variables and volumes.
     data: Data,
-    /// A ConfigMap's `binaryData`, which only volumes show.
+    /// A ConfigMap's `binaryData`, used only by volumes.
     binary: Data,
 }
 
-/// The objects that were asked for; those that do not exist are known as such.
+/// The fetched objects. An object that does not exist is recorded as missing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Refs {
     objects: BTreeMap<Ref, Option<Held>>,
@@ -68,19 +68,19 @@ pub struct Refs {
 }
 
 impl Refs {
-    /// Takes an answer of the servers.
+    /// Stores a fetched object; `None` records it as missing.
     pub fn insert(&mut self, name: Ref, object: Option<&Value>) {
         let held = object.map(|object| held(name.kind, object));
         self.objects.insert(name, held);
     }
 
-    /// An object's `data`; none if it does not exist.
+    /// An object's `data`; `None` if the object does not exist.
     #[must_use]
     pub fn get(&self, kind: RefKind, name: &str) -> Option<&Data> {
         self.find(kind, name).map(|held| &held.data)
     }
 
-    /// What a volume shows of an object: `data` and `binaryData`; none if it does not exist.
+    /// An object's `data` and `binaryData`, as volume files; `None` if the object does not exist.
     #[must_use]
     pub fn files(&self, kind: RefKind, name: &str) -> Option<BTreeMap<&str, &[u8]>> {
         let held = self.find(kind, name)?;
@@ -94,7 +94,7 @@ impl Refs {
     }
 }
 
-/// A set of objects to ask for.
+/// A set of objects to fetch.
 pub type Wanted = BTreeSet<Ref>;
 
 fn held(kind: RefKind, object: &Value) -> Held {

@@ -1,42 +1,42 @@
-//! What an agent does when the servers deal no more with its certificate. Pure.
+//! Decides what an agent does when the servers reject its certificate. Pure.
 
 use skiff_api::identity::Refusal;
 
-/// A refusal as a reverse connection brought it.
+/// A rejection received on a reverse connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// Why.
+    /// The reason for the rejection.
     pub why: Refusal,
-    /// Whether the servers had dealt with this process before.
+    /// Whether the server had accepted this process earlier.
     pub worked: bool,
 }
 
-/// What the agent has to judge a refusal by.
+/// The local facts that determine how to handle a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Means {
-    /// Whether there is a token that may help.
+    /// Whether the agent has a join token that could fix the rejection.
     pub has_token: bool,
-    /// Whether the certificate has expired by this machine's clock.
+    /// Whether the certificate has expired according to the local clock.
     pub has_expired: bool,
 }
 
-/// What helps.
+/// How to handle a rejection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// Joining again, with the token at hand.
+    /// Rejoin with the configured token.
     Join,
-    /// Going on as before, until there is a token that helps.
+    /// Keep running and wait, for example for a usable token.
     Wait,
-    /// Nothing that an agent can do by itself.
+    /// Exit: the agent cannot fix this itself.
     End,
 }
 
-/// What helps against a refusal.
+/// Decides how to handle a rejection.
 ///
-/// Whoever removes a node while its agent runs wants it to go, whatever token it was once given; whoever
-/// starts an agent with a token wants it to come. That the CA was replaced can be anybody's claim who stands
-/// between the agent and the servers: it ends no agent. Nor does one server whose clock is wrong: that a
-/// certificate has expired is true if this machine's clock says so as well.
+/// - A node removed while its agent runs must stay removed, even if the agent has a token. An agent started with a
+///   token rejoins.
+/// - A CA mismatch never stops the agent, because a man in the middle could fake one.
+/// - An expiry counts only if the local clock agrees, so one server with a wrong clock cannot stop the agent.
 #[must_use]
 pub const fn remedy(refused: Refused, means: Means) -> Remedy {
     let has_token = means.has_token;
@@ -49,7 +49,7 @@ pub const fn remedy(refused: Refused, means: Means) -> Remedy {
     }
 }
 
-/// What happened and what to do, for whoever reads the agent's last line.
+/// The message for a rejection: what happened and how to fix it.
 #[must_use]
 pub fn words(node: &str, why: Refusal) -> String {
     match why {
@@ -58,12 +58,12 @@ pub fn words(node: &str, why: Refusal) -> String {
              token (see `skiff token create`)"
         ),
         Refusal::OtherKey => format!(
-            "the name {node} belongs to another machine's key by now; start this agent with another \
-             --name, an empty --data-dir and a token, or free the name: skiff node remove {node}"
+            "the name {node} now belongs to another machine's key; start this agent with another --name, \
+                 an empty --data-dir and a token, or free the name: skiff node remove {node}"
         ),
         Refusal::Expired => format!(
-            "the certificate of node {node} has expired, since it was not renewed for too long; start \
-             its agent with a new token (see `skiff token create`)"
+            "the certificate of node {node} has expired because it was not renewed in time; start its \
+                 agent with a new token (see `skiff token create`)"
         ),
         Refusal::OtherCa => format!(
             "a server has a different CA than node {node}: it belongs to another cluster. If that server was \
@@ -71,8 +71,8 @@ pub fn words(node: &str, why: Refusal) -> String {
              replaced, or an older backup restored, give the agent a new token (see `skiff token create`)"
         ),
         Refusal::Taken => format!(
-            "another agent speaks for node {node}, with the same key: was the data directory copied? \
-             Stop the other, or start this one with another --name, an empty --data-dir and a token"
+            "another agent is running as node {node} with the same key: was the data directory copied? \
+                 Stop the other agent, or start this one with another --name, an empty --data-dir and a token"
         ),
     }
 }

@@ -1,5 +1,5 @@
-//! What the servers are told about a pod: its status, from what is desired and what exists.
-//! Pure, like `plan`; what the agent does not own in a status is handed back as it was.
+//! Computes a pod's status from the desired and the observed state. Pure. Status fields that the agent does not own are
+//! passed through unchanged.
 
 mod conditions;
 mod containers;
@@ -21,33 +21,33 @@ use crate::pod::{DesiredPod, Role};
 use crate::sight::Sight;
 use conditions::{LASTING, PASSING, Progress};
 
-/// The reason of a pod that has outlived its `activeDeadlineSeconds`, in its status and its Event.
+/// The status and Event reason for a pod that exceeded its `activeDeadlineSeconds`.
 pub(crate) const DEADLINE_EXCEEDED: &str = "DeadlineExceeded";
-/// The message that goes with that reason.
+/// The message for `DEADLINE_EXCEEDED`.
 pub(crate) const OVERDUE: &str = "Pod was active on the node longer than the specified deadline";
 
-/// Everything that a status rests on.
+/// All inputs needed to compute a pod's status.
 #[derive(Clone, Copy, Debug)]
 pub struct Facts<'a> {
-    /// The pod as the servers have it.
+    /// The pod as stored on the servers.
     pub pod: &'a DesiredPod,
-    /// What exists of it.
+    /// The pod's existing sandboxes and containers.
     pub sight: &'a Sight,
-    /// Starts that failed.
+    /// Recent failed starts.
     pub failures: &'a Failures,
-    /// The verdicts of probes.
+    /// The probe results.
     pub health: &'a Health,
-    /// What its dead containers said last.
+    /// The termination messages of exited containers.
     pub last_words: &'a LastWords,
-    /// The node's own address.
+    /// The node's IP address.
     pub node_ip: Option<IpAddr>,
     /// The scheme of container ids: the runtime's name.
     pub scheme: &'a str,
-    /// The machine's clock.
+    /// The current time.
     pub now: Millis,
 }
 
-/// The status of a pod.
+/// Computes the status of a pod.
 #[must_use]
 pub fn status(facts: &Facts<'_>) -> PodStatus {
     let old = facts.pod.wire.status.clone().unwrap_or_default();
@@ -112,9 +112,9 @@ fn is_initialized(inits: &[containers::Reported], mains: &[containers::Reported]
         .any(|container| container.status.container_id.is_some())
 }
 
-/// The body of the strategic merge patch that brings a status to the servers. The uid makes it miss a
-/// new pod of the same name. Texts that the status no longer has are nulled. Conditions of others are
-/// left out: they may have changed meanwhile.
+/// Builds the strategic merge patch for a status. The uid keeps it from applying to a new pod with the same name.
+/// Absent reasons and messages are set to null. Conditions owned by others are omitted, because they may have changed
+/// meanwhile.
 #[must_use]
 pub fn patch(uid: &str, status: &PodStatus) -> Value {
     let mut status = json!(status);
@@ -129,7 +129,7 @@ pub fn patch(uid: &str, status: &PodStatus) -> Value {
             }
         }
     }
-    // Without that, an address that the pod no longer has would stay beside the new one.
+    // Replace the lists: a merge would keep a pod's old address next to its new one.
     for addresses in ["podIPs", "hostIPs"] {
         if let Some(Value::Array(addresses)) = status.get_mut(addresses) {
             addresses.insert(0, json!({"$patch": "replace"}));
@@ -156,7 +156,7 @@ fn pod_ip(facts: &Facts<'_>) -> Option<String> {
     ip.map(|ip| ip.to_string())
 }
 
-/// A time as the wire carries it: whole seconds.
+/// Converts a time to the API's format, which has whole seconds.
 fn time(at: Millis) -> Time {
     Time(Timestamp::from_second(at.0.div_euclid(1000)).unwrap_or(Timestamp::UNIX_EPOCH))
 }

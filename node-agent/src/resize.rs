@@ -1,8 +1,8 @@
-//! New resources for the containers of running pods. [`settle`] decides which pods get theirs, [`due`]
-//! which containers have to be changed for it. Pure.
+//! In-place resizing of running pods. [`settle`] decides which resizes fit on the node, and [`due`] decides which
+//! containers must be updated. Pure.
 //!
-//! What a pod has been given stands in its status, so nothing is remembered here. A pod whose new
-//! resources do not fit on the node goes on with those that it has.
+//! The granted resources are stored in the pod's status, so this module keeps no state. A pod whose new resources do
+//! not fit keeps its current ones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,30 +17,30 @@ use crate::pod::{DesiredPod, Part, Pods};
 use crate::runtime::{ObservedContainer, Resources};
 use crate::sight::is_running;
 
-/// The name under which the failure of a resize is kept; no container can have it.
+/// The key under which resize failures are stored. It is not a valid container name.
 pub const RESIZE: &str = "/resize";
 
-/// Why a pod does not get its new resources, in Kubernetes' words.
+/// Why a resize is not granted, in Kubernetes' wording.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pending {
-    /// `Deferred` if other pods may make room, `Infeasible` if the node is too small.
+    /// `Deferred` if other pods could free enough resources, `Infeasible` if the node is too small.
     pub reason: &'static str,
-    /// Which resource is short.
+    /// Names the insufficient resource.
     pub message: String,
 }
 
-/// An amount that a pod asks for, and what there is of it.
+/// A pod's request for one resource, and the node's supply of it.
 struct Amount {
     name: &'static str,
     wanted: i64,
-    /// What the pod has already.
+    /// The amount already granted to the pod.
     had: i64,
-    /// What the other pods have.
+    /// The amount granted to the other pods.
     used: i64,
     capacity: i64,
 }
 
-/// Gives pods the resources that they have instead of those that they ask for, where these do not fit.
+/// Grants the resizes that fit on the node. Every other resized pod has its spec reverted to its current resources.
 pub fn settle(pods: &mut Pods, node: &Place) {
     let is_resized = |pod: &&Arc<DesiredPod>| {
         !pod.terminal && pod.deletion.is_none() && pod.parts.iter().any(|part| part.is_resized)
@@ -53,7 +53,7 @@ pub fn settle(pods: &mut Pods, node: &Place) {
     let mut given: BTreeMap<Arc<str>, Requests> = living
         .map(|(uid, pod)| (Arc::clone(uid), requests(&granted(pod))))
         .collect();
-    // Pods that give something back make room for the others.
+    // Handle shrinking pods first, since they free resources for the growing ones.
     resized.sort_by_key(|pod| {
         let (wanted, had) = (requests(&pod.spec()), given.get(&pod.pod.uid));
         had.is_some_and(|had| {
@@ -75,14 +75,14 @@ pub fn settle(pods: &mut Pods, node: &Place) {
     }
 }
 
-/// The bounds that a running container has to get; none if it has them.
+/// The resource settings to apply to a running container; `None` if it already has them.
 #[must_use]
 pub fn due(pod: &DesiredPod, part: &Part, container: &ObservedContainer) -> Option<Resources> {
     if !part.is_resized || !is_running(container) {
         return None;
     }
     let whole = pod.spec().resources.clone();
-    // The class and the node's memory only count for what cannot be changed.
+    // The QoS class and node memory only affect settings that cannot be changed, so pass dummy values.
     let wanted = resources(pod.container(&part.name)?, whole.as_ref(), "", 0).changeable();
     (container.resources != Some(wanted)).then_some(wanted)
 }
@@ -137,12 +137,12 @@ fn judge<'a>(
     })
 }
 
-/// What a pod takes of its node.
+/// A pod's total resource requests.
 fn requests(spec: &PodSpec) -> Requests {
     Requests::of_pod(&json!(spec))
 }
 
-/// A pod's spec with the requests that its node has granted.
+/// A pod's spec with its requests replaced by those that the node has granted.
 fn granted(pod: &DesiredPod) -> PodSpec {
     let mut spec = pod.spec().into_owned();
     let inits = spec.init_containers.iter_mut().flatten();
@@ -159,7 +159,7 @@ fn granted(pod: &DesiredPod) -> PodSpec {
     spec
 }
 
-/// The pod with the resources that its containers have.
+/// A copy of the pod with its containers' current resources, marked as pending.
 fn held_back(pod: &DesiredPod, pending: Pending) -> Option<DesiredPod> {
     let mut wire = pod.wire.clone();
     let spec = wire.spec.as_mut()?;

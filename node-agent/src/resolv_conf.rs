@@ -1,4 +1,4 @@
-//! A pod's `/etc/resolv.conf`, by its `dnsPolicy` and `dnsConfig`. Pure.
+//! Generates a pod's `/etc/resolv.conf` from its `dnsPolicy` and `dnsConfig`. Pure.
 
 use std::net::IpAddr;
 
@@ -7,25 +7,25 @@ use skiff_network::dns::resolv_conf::ResolvConf;
 
 use crate::resolver::ClusterDns;
 
-/// Name servers that resolvers know; Kubernetes' bound.
+/// Maximum number of name servers, as in Kubernetes. Resolvers ignore further ones.
 const SERVERS_MAX: usize = 3;
 
-/// Search domains of a pod; Kubernetes' bound.
+/// Maximum number of search domains, as in Kubernetes.
 const SEARCHES_MAX: usize = 32;
 
-/// Fewer dots than this, and the search list is tried first: `cart.shop.svc` has two, names of
-/// ports have four. Kubernetes'.
+/// Kubernetes' default: names with fewer than five dots try the search list first. `cart.shop.svc` has two dots, and
+/// SRV names of ports have four.
 const NDOTS: &str = "ndots:5";
 
-/// The pod asks the node's resolver, and nobody knows yet where that is.
+/// The pod needs the node's DNS server, whose address is not known yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node's resolver has no address yet")]
+#[error("the node's DNS server has no address yet")]
 pub struct NoResolver;
 
-/// Makes the file for a pod of a namespace, on a machine with this file.
+/// Generates the file for a pod in `namespace`. `host` is the host's own `resolv.conf`.
 ///
 /// # Errors
-/// [`NoResolver`] if the pod needs it.
+/// [`NoResolver`] if the pod needs the node's DNS server and `cluster` is `None`.
 pub fn of_pod(
     spec: &PodSpec,
     namespace: &str,
@@ -37,7 +37,7 @@ pub fn of_pod(
         Some("None") => ResolvConf::default(),
         Some("Default") => of_host(host, host_network, cluster)?,
         Some("ClusterFirstWithHostNet") => of_cluster(namespace, host, cluster)?,
-        // On the machine's own network names are the machine's, unless asked otherwise.
+        // A `hostNetwork` pod uses the host's DNS, unless its policy is `ClusterFirstWithHostNet`.
         _ if host_network => of_host(host, host_network, cluster)?,
         _ => of_cluster(namespace, host, cluster)?,
     };
@@ -80,8 +80,8 @@ fn of_cluster(
     })
 }
 
-/// The machine's own file. A server on the machine's loopback cannot be reached from inside a pod:
-/// there the node's resolver, which can ask it, is named instead.
+/// The host's `resolv.conf`, adapted for a pod. Loopback name servers are unreachable from the pod network, so they are
+/// replaced by the node's DNS server, which forwards to them.
 fn of_host(
     host: &ResolvConf,
     host_network: bool,

@@ -1,7 +1,7 @@
-//! Keeps the node's resolver going: a process of its own at the first address of the node's pods,
-//! fed with what the catalog says. The process outlives the agent; an agent that starts adopts it,
-//! or replaces it where it runs another program, without a question being lost. If the process has died
-//! and no server answers, a new one is started with the last state.
+//! Manages the node's DNS server: a separate process that listens on the first address of the node's pod CIDR and
+//! receives the catalog from the agent. The process outlives the agent. A new agent adopts it, or replaces it without
+//! dropping queries if it runs a different binary. If the process has died and no server responds, a new one is started
+//! from the saved state.
 
 mod child;
 
@@ -26,84 +26,84 @@ use crate::chain::Chain;
 use crate::last_state::{LastState, SERVERS_WAIT};
 use crate::network::{Settings, settings};
 
-/// The process's folder in the agent's data directory.
+/// The DNS server's directory within the agent's data directory.
 pub(crate) const FOLDER: &str = "dns";
 
-/// Where names are asked for.
+/// The DNS port.
 const PORT: u16 = 53;
 
-/// Between two tries to have a resolver.
+/// Delay between attempts to start or connect to the DNS server.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// How long the process may take to take in what it is told.
+/// Timeout for sending an update to the DNS server.
 const WRITE_MAX: Duration = Duration::from_secs(10);
 
-/// What pods must know to ask the node's resolver.
+/// The DNS settings that pods need.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterDns {
-    /// Where it answers.
+    /// The IP address of the node's DNS server.
     pub address: IpAddr,
-    /// The cluster's domain.
+    /// The cluster's DNS domain.
     pub domain: String,
 }
 
-/// Why the resolver is not as it should be.
+/// Why the DNS server cannot be started or updated.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ResolverError {
-    /// Its folder.
-    #[error("prepare {path}")]
+    /// The DNS server's directory or log file cannot be created.
+    #[error("cannot prepare {path}")]
     Folder {
-        /// Which.
+        /// The directory.
         path: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// The process does not start.
-    #[error("start {program}")]
+    /// The process cannot be spawned.
+    #[error("cannot start {program}")]
     Start {
-        /// What was to be run.
+        /// The executable.
         program: PathBuf,
         #[source]
         source: io::Error,
     },
-    /// The process ended at once.
-    #[error("the resolver's process ended: {last}")]
+    /// The process exited during startup.
+    #[error("the DNS server exited: {last}")]
     Ended {
         /// The last line of its log.
         last: String,
     },
-    /// The process is not there in time.
-    #[error("the resolver's process does not answer")]
+    /// The process did not respond in time.
+    #[error("the DNS server does not respond")]
     Silent,
-    /// It cannot be told anything.
-    #[error("tell the resolver what there is")]
+    /// Sending an update to the process failed.
+    #[error("cannot send an update to the DNS server")]
     Tell(#[source] io::Error),
 }
 
-/// Keeps the resolver of a node.
+/// The task that manages the node's DNS server.
 pub(crate) struct Keeper {
-    /// The servers.
+    /// The API client.
     pub(crate) client: Client,
     /// The node's name.
     pub(crate) node: String,
-    /// The program that has the verb `dns`.
+    /// The binary whose `dns` subcommand runs the server.
     pub(crate) program: PathBuf,
-    /// The process's folder, an absolute path.
+    /// The absolute path of the DNS server's directory.
     pub(crate) dir: PathBuf,
-    /// The file that names its upstream servers.
+    /// The file that lists the upstream name servers.
     pub(crate) resolv_conf: PathBuf,
-    /// Nodes, services, endpoints.
+    /// The current nodes, services and endpoints.
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
-    /// Where it is told what pods must know.
+    /// Publishes the DNS settings for pods.
     pub(crate) shown: watch::Sender<Option<ClusterDns>>,
-    /// Whether a server has accepted this agent. Until then no running process is touched.
+    /// Whether a server has accepted this agent. Until then, a running DNS server is left alone.
     pub(crate) welcome: watch::Receiver<bool>,
-    /// What is served until then.
+    /// The saved state, which is served until a server responds.
     pub(crate) last_state: LastState,
 }
 
 impl Keeper {
-    /// Runs for as long as it is polled. The process goes on.
+    /// Runs until dropped. The DNS server keeps running afterwards.
     pub(crate) async fn run(self) {
         let mut child = Child::new(&self.program, &self.dir);
         let settings = tokio::select! {
@@ -123,7 +123,7 @@ impl Keeper {
             }));
             let config = self.config(address, &settings);
             let moved = async {
-                // Ends when the node has got another range, and with it another address.
+                // Completes when the node gets a new pod CIDR, which changes the DNS server's address.
                 let other = |catalog: &Arc<Catalog>| {
                     range_address(catalog, &self.node).is_some_and(|now| now != address)
                 };
@@ -134,9 +134,9 @@ impl Keeper {
                 ended = moved => if ended.is_err() { return },
                 Err(error) = self.attend(&config, &mut child) => {
                     if failing {
-                        tracing::debug!(error = %Chain(&error), "still no resolver");
+                        tracing::debug!(error = %Chain(&error), "still cannot update the DNS server");
                     } else {
-                        tracing::warn!(error = %Chain(&error), "names cannot be kept up to date; will retry");
+                        tracing::warn!(error = %Chain(&error), "cannot update the DNS server; will retry");
                     }
                     failing = true;
                     sleep(RETRY).await;
@@ -147,7 +147,7 @@ impl Keeper {
         }
     }
 
-    /// Waits until the servers have accepted this agent and sent all that the process needs.
+    /// Waits until a server has accepted this agent and the network settings and the catalog have arrived.
     async fn servers_answer(&self) -> Option<Settings> {
         let (mut welcome, mut catalog) = (self.welcome.clone(), self.catalog.clone());
         welcome.wait_for(|welcome| *welcome).await.ok()?;
@@ -156,7 +156,8 @@ impl Keeper {
         Some(settings)
     }
 
-    /// Starts a process with the last state whenever none holds the port. One that runs knows at least as much.
+    /// Starts a DNS server from the saved state whenever the port is free. A running server is left alone, since its
+    /// data is at least as recent.
     async fn serve_last_state(&self, child: &mut Child) -> Infallible {
         sleep(SERVERS_WAIT).await;
         let saved = self.last_state.network().await;
@@ -169,7 +170,8 @@ impl Keeper {
         };
         let mut failing = false;
         loop {
-            // After a reboot this fails too: the address comes with the pod network, and no pod runs without it.
+            // After a reboot the bind fails too, because the address belongs to the pod network. No pod runs without
+            // that network, so no DNS server is needed yet.
             if UdpSocket::bind(config.listen).is_ok() {
                 let started = start_with(child, &config, &lines).await;
                 if let Some(error) = started.as_ref().err().filter(|_| !failing) {
@@ -191,7 +193,7 @@ impl Keeper {
         }
     }
 
-    /// The first address of the node's range, once the servers have given it one.
+    /// Waits for the node's pod CIDR and returns its first address.
     async fn address(
         &self,
         catalog: &mut watch::Receiver<Arc<Catalog>>,
@@ -205,7 +207,7 @@ impl Keeper {
         }
     }
 
-    /// Has a process, and tells it what there is, for as long as that goes well.
+    /// Adopts or starts the DNS server, then sends it updates until an error occurs.
     async fn attend(
         &self,
         config: &ProcessConfig,
@@ -230,24 +232,25 @@ impl Keeper {
         told.map_err(ResolverError::Tell)
     }
 
-    /// One that answers at the right place and knows more than we do goes on until we know it too.
+    /// Delays replacing a DNS server that listens on the right address until the catalog is synced, since it has better
+    /// data until then.
     async fn may_replace(&self, found: &Hello, wanted: &Hello) {
         if found.listen != wanted.listen {
             return;
         }
         let mut catalog = self.catalog.clone();
         if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
-            tracing::debug!("the agent ends before the resolver is replaced");
+            tracing::debug!("the agent is stopping before the DNS server was replaced");
         }
     }
 
-    /// Tells everything once and then each change, until the other end hangs up.
+    /// Sends the full catalog, then each change, until the DNS server closes the connection.
     async fn tell(&self, mut stream: BufReader<UnixStream>) -> io::Result<Infallible> {
         let mut catalog = self.catalog.clone();
         let mut before: Option<Arc<Catalog>> = None;
         loop {
             let now = Arc::clone(&catalog.borrow_and_update());
-            // What was known last is better than nothing: only a whole catalog takes its place.
+            // Send only synced catalogs: the DNS server's stale data is better than partial data.
             if now.synced {
                 let lines = match &before {
                     None => feed::everything(&now),
@@ -260,7 +263,7 @@ impl Keeper {
             tokio::select! {
                 changed = catalog.changed() => {
                     if changed.is_err() {
-                        return Err(io::Error::other("the catalog is no longer kept"));
+                        return Err(io::Error::other("the catalog watch has stopped"));
                     }
                 }
                 heard = stream.read(&mut byte) => {

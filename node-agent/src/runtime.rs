@@ -1,11 +1,8 @@
-//! What the agent needs from a machine that runs containers, and the words for it.
+//! The container runtime interface, [`Runtime`], and its types. It has two implementations: Docker, and a simulated
+//! runtime for tests, the simulator and the scale benchmark.
 //!
-//! Step 11 of the walk: `plan` decides, this does. Two implementations stand behind [`Runtime`]:
-//! the Docker Engine, and a simulated one for tests, the simulator and the scale benchmark.
-//!
-//! An implementation never decides: it retries nothing, restarts nothing, and touches nothing that
-//! does not carry this node's labels. It is the agent's only memory of what runs; whatever the
-//! agent believes about containers comes from [`Runtime::list`].
+//! An implementation makes no decisions. It never retries or restarts anything, and touches only containers with this
+//! node's labels. The agent keeps no record of its own: it learns the state of containers from [`Runtime::list`].
 
 mod disk;
 pub mod docker;
@@ -45,117 +42,110 @@ pub use spec::{
     Shared, Stdin,
 };
 
-/// An answer that is being waited for. Dropping it abandons the wait, not the work: the Engine may
-/// still carry out what it was asked.
+/// The future of a runtime call. Dropping it only stops the wait: Docker may still complete the operation.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
 
-/// A sequence of answers; it ends after its first error.
+/// A stream of results from the runtime. It ends after its first error.
 pub type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, RuntimeError>> + Send>>;
 
-/// The bytes of an archive, as they come.
+/// The bytes of a tar archive, streamed.
 pub type Archive = Pin<Box<dyn Stream<Item = std::io::Result<Bytes>> + Send>>;
 
 /// Runs containers for one node.
 ///
-/// Every call has its own bound in time and fails with [`RuntimeError::TimedOut`] beyond it. How
-/// many calls are under way at once is the caller's business; about two starts per core is where
-/// the Docker Engine stops gaining.
+/// Every call has its own timeout and then fails with [`RuntimeError::TimedOut`]. The caller limits concurrency; Docker
+/// gets no faster beyond about two concurrent starts per core.
 ///
-/// Calls that remove or stop are idempotent: what is already gone, or already stopped, is success.
+/// Remove and stop calls are idempotent: they succeed if the target is already removed or stopped.
 pub trait Runtime: Send + Sync + 'static {
-    /// What the engine and its machine are. Asked once at the start and rarely after: it is slow.
+    /// Information about the runtime and its host. It is slow, so it is called at startup and rarely afterwards.
     fn info(&self) -> Answer<'_, EngineInfo>;
 
-    /// Whether the engine answers at all. Cheap enough for every second.
+    /// Checks that the runtime responds. Cheap enough to call every second.
     fn ping(&self) -> Answer<'_, ()>;
 
-    /// Where the engine looks up the paths of [`Mount`]s.
+    /// The file system view in which the runtime resolves the source paths of [`Mount`]s.
     fn mount_space(&self) -> Answer<'_, MountSpace>;
 
-    /// Removes a volume of a [`Driver`] with its data. One that does not exist counts as removed.
+    /// Removes a [`Driver`] volume and its data. Succeeds if the volume does not exist.
     fn remove_volume<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
 
-    /// Makes ready what every pod of the node needs: the pause image and the node's network, which
-    /// is remembered: a sandbox that finds it lost makes it again.
+    /// Sets up the pause image and the node's pod network. The spec is remembered, so that a later sandbox can recreate
+    /// a lost network.
     ///
-    /// Idempotent. A network of the node with another range is replaced, and whatever is still on
-    /// it is cut off; one that differs only in its packet size is replaced when nothing is on it.
+    /// Idempotent. An existing network with a different range is replaced, which disconnects its containers. One that
+    /// differs only in MTU is replaced only if it is unused.
     fn prepare<'a>(&'a self, network: &'a NetworkSpec) -> Answer<'a, NodeNetwork>;
 
     /// All sandboxes and containers of this node, running or not, ordered by creation.
     fn list(&self) -> Answer<'_, Observed>;
 
-    /// Creates and starts the sandbox of a pod.
+    /// Creates and starts the sandbox of a pod. If it fails after creating the sandbox, that is listed as not running.
     ///
     /// # Errors
-    /// [`RuntimeError::NameTaken`] if a sandbox of this pod and attempt exists: list and adopt it.
-    /// [`RuntimeError::NoNetwork`] before [`Runtime::prepare`], unless it is on the machine's own
-    /// network.
-    /// A failure after the creation leaves a sandbox that is listed as not running.
+    /// - [`RuntimeError::NameTaken`] if the sandbox of this pod and attempt exists. List and adopt it.
+    /// - [`RuntimeError::NoNetwork`] before [`Runtime::prepare`], unless the pod uses the host network.
     fn run_sandbox<'a>(&'a self, spec: &'a SandboxSpec) -> Answer<'a, SandboxId>;
 
-    /// The address of a running sandbox on the pod network; none with the machine's own network.
+    /// The pod IP of a running sandbox. `None` if it uses the host network.
     fn sandbox_ip<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, Option<IpAddr>>;
 
-    /// Creates a container in a running sandbox; [`Runtime::start_container`] sets it off. They are
-    /// separate so that a crash in between leaves a created container to adopt, not a lost one.
+    /// Creates a container in a running sandbox; [`Runtime::start_container`] starts it. After a crash between the two
+    /// calls, the agent adopts the created container.
     ///
     /// # Errors
-    /// [`RuntimeError::ImageMissing`] if the image is not here, [`RuntimeError::NameTaken`] if this
-    /// pod, container and attempt exists already.
+    /// [`RuntimeError::ImageMissing`] if the image is not on this node, [`RuntimeError::NameTaken`] if the container of
+    /// this pod and attempt already exists.
     fn create_container<'a>(&'a self, spec: &'a ContainerSpec) -> Answer<'a, ContainerId>;
 
-    /// Starts a created container. Starting a running one is success.
+    /// Starts a created container. Succeeds if it is already running.
     fn start_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()>;
 
-    /// Changes the bounds of a running container that can be changed: processor time and memory. A bound
-    /// that is not given stays as it is.
+    /// Changes the CPU and memory limits of a running container. A limit that is not given stays unchanged.
     ///
     /// # Errors
-    /// [`RuntimeError::Refused`] if the container uses more memory than it may then.
+    /// [`RuntimeError::Refused`] if the container uses more memory than the new limit.
     fn resize_container<'a>(
         &'a self,
         id: &'a ContainerId,
         resources: &'a Resources,
     ) -> Answer<'a, ()>;
 
-    /// Sends the container's stop signal (the image's if it has none of its own, SIGTERM if that names
-    /// none either), then SIGKILL after `grace`; returns when the container has ended.
+    /// Sends the stop signal, then SIGKILL after `grace`, and returns when the container has exited. The stop signal is
+    /// the container's, or else the image's, or else SIGTERM.
     fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()>;
 
-    /// Sends a signal, named as `SIGTERM`, and does not wait for its effect.
+    /// Sends a signal by name, such as `SIGTERM`. Does not wait for its effect.
     fn signal_container<'a>(&'a self, id: &'a ContainerId, signal: &'a str) -> Answer<'a, ()>;
 
-    /// Removes a container with its logs, by force if it runs.
+    /// Removes a container and its logs. Kills it first if it is running.
     fn remove_container<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, ()>;
 
-    /// Kills the sandbox and removes it. Containers that are still in it lose their network: stop
-    /// them before.
+    /// Kills and removes the sandbox. Stop its containers first, because they lose their network.
     fn remove_sandbox<'a>(&'a self, id: &'a SandboxId) -> Answer<'a, ()>;
 
-    /// The image under that name, if it is on this machine.
+    /// Looks up a local image by name.
     ///
     /// # Errors
-    /// [`RuntimeError::ImageName`] if that cannot be an image's name.
+    /// [`RuntimeError::ImageName`] if the name is invalid.
     fn image<'a>(&'a self, image: &'a str) -> Answer<'a, Option<ImageInfo>>;
 
     /// All images on this machine, and which of them are in use.
     fn images(&self) -> Answer<'_, Stock>;
 
-    /// Removes an image with all its names, unless a container is made of it.
+    /// Removes an image and all its tags.
     ///
     /// # Errors
-    /// [`RuntimeError::Refused`] if one is.
+    /// [`RuntimeError::Refused`] if a container uses the image.
     fn remove_image<'a>(&'a self, image: &'a ImageSummary) -> Answer<'a, ()>;
 
-    /// The disk that images are kept on.
+    /// The size and free space of the file system that stores images.
     fn disk(&self) -> Answer<'_, Disk>;
 
-    /// Fetches an image from its registry, and says meanwhile how far that is. A name without a tag or
-    /// digest means `:latest`.
+    /// Pulls an image from its registry and reports to `progress`. A name without a tag or digest means `:latest`.
     ///
     /// # Errors
-    /// [`RuntimeError::Pull`] carries the engine's own words.
+    /// [`RuntimeError::Pull`] with the runtime's error message.
     fn pull<'a>(
         &'a self,
         image: &'a str,
@@ -163,36 +153,35 @@ pub trait Runtime: Send + Sync + 'static {
         progress: &'a Progress,
     ) -> Answer<'a, ImageInfo>;
 
-    /// Takes in the images of an archive as `docker save` makes it, and returns their names. It ends
-    /// with an error if the archive does.
+    /// Loads the images of a `docker save` archive and returns their names. Fails if the archive stream fails.
     fn load_images(&self, archive: Archive) -> Answer<'_, Vec<String>>;
 
-    /// The files of an image as an archive, from a container that is made of the image and never started.
-    /// The caller removes the container when it has read the archive. One of that name is replaced.
+    /// Exports an image's file system as an archive, through a container that is created but never started. An existing
+    /// container of that name is replaced. The caller removes the container after reading the archive.
     ///
     /// # Errors
-    /// [`RuntimeError::ImageMissing`] if the image is not here.
+    /// [`RuntimeError::ImageMissing`] if the image is not on this node.
     fn image_files<'a>(
         &'a self,
         container: &'a Container,
         image: &'a str,
     ) -> Answer<'a, (ContainerId, Archive)>;
 
-    /// What a container takes of the disk, in bytes: its own file system without the image, and its
-    /// logs. The engine may have to look at every file.
+    /// The disk usage of a container in bytes: its writable layer and its logs. May be slow, because the runtime may
+    /// have to visit every file.
     fn disk_use<'a>(&'a self, id: &'a ContainerId) -> Answer<'a, i64>;
 
-    /// The kernel's counters of a container that was listed as running, if the agent can see them. Blocks on files.
+    /// The kernel's usage counters of a container that was listed as running, if the agent can read them. Does blocking
+    /// file I/O.
     fn counters(&self, id: &ContainerId) -> Option<Counters>;
 
-    /// What a container wrote, oldest first; of a dead container as well, until it is removed.
+    /// A container's log, oldest first. It stays available after the container exits, until the container is removed.
     fn logs(&self, id: &ContainerId, options: LogOptions) -> Answers<LogChunk>;
 
-    /// Runs a command in a running container and collects what it says. Dropping the answer ends the
-    /// command.
+    /// Runs a command in a running container and collects its output. Dropping the future terminates the command.
     fn exec<'a>(&'a self, id: &'a ContainerId, exec: &'a ExecSpec) -> Answer<'a, ExecOutcome>;
 
-    /// Starts a command in a running container, with its streams open. Without a command, attaches to the
+    /// Starts a command in a running container and returns its standard streams. Without a command, attaches to the
     /// container's main process.
     fn open<'a>(
         &'a self,
@@ -204,48 +193,47 @@ pub trait Runtime: Send + Sync + 'static {
     /// Connects to a port on the loopback of a running sandbox.
     fn dial_loopback<'a>(&'a self, id: &'a SandboxId, port: u16) -> Answer<'a, TcpStream>;
 
-    /// Wake-ups: one for each change the engine reports on this node's containers. A wake-up only
-    /// says "look again". The stream ends when the engine goes away; opening it again, and listing
-    /// once after that, is the caller's part.
+    /// Yields a wake-up for each event on this node's containers. A wake-up only means that the caller should list
+    /// again. The stream ends if the runtime becomes unreachable; the caller must then reopen it and list once.
     fn events(&self) -> Answers<Wake>;
 
-    /// The listed containers that end from now on, as far as that is known without the engine. This
-    /// stream goes on while the engine is away.
+    /// Yields each listed container that exits from now on, where that can be detected without the runtime. This stream
+    /// keeps working while the runtime is unreachable.
     fn exits(&self) -> BoxStream<'static, ContainerId>;
 }
 
-/// Something about this node's containers changed.
+/// A notification that one of this node's containers changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wake {
-    /// The uid of the pod it happened to.
+    /// The UID of the affected pod.
     pub pod_uid: Arc<str>,
-    /// The container, if what happened is that it ended. A list may go on showing it for a while.
+    /// The container, if the event is its exit. [`Runtime::list`] may still show it as running for a while.
     pub ended: Option<ContainerId>,
 }
 
 /// Which part of a container's log is wanted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogOptions {
-    /// Stay and deliver what is written later, until the container ends.
+    /// Keep streaming new output until the container exits.
     pub follow: bool,
-    /// Only the last so many lines; all if `None`.
+    /// Only this many of the last lines; all if `None`.
     pub tail: Option<u64>,
-    /// Only what was written at this time or later.
+    /// Only output written at or after this time.
     pub since: Option<Millis>,
-    /// Put the time of writing, RFC 3339 with nanoseconds, and a space before each line.
+    /// Prefix each line with its RFC 3339 timestamp, in nanoseconds, and a space.
     pub timestamps: bool,
 }
 
-/// Some bytes of a container's log. A chunk may end anywhere; the engine mostly cuts at lines.
+/// A chunk of a container's log. It usually ends at a line break, but may end anywhere.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogChunk {
-    /// Where they were written to. A container with a terminal has only stdout.
+    /// The stream that the bytes were written to. A container with a terminal has only stdout.
     pub stream: LogStream,
-    /// The bytes, with their line ends.
+    /// The bytes, including line breaks.
     pub bytes: Bytes,
 }
 
-/// Where a container wrote to.
+/// An output stream of a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogStream {
     /// File descriptor 1.
@@ -257,25 +245,25 @@ pub enum LogStream {
 /// A command to run in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecSpec {
-    /// Program and arguments; no shell is put in between.
+    /// The program and its arguments. No shell is involved.
     pub command: Vec<String>,
-    /// How long to wait for its end.
+    /// How long to wait for the command to exit.
     pub timeout: Duration,
 }
 
-/// Bytes of a command's output that are kept; the rest is read and dropped.
+/// Maximum bytes of a command's output that are kept. The rest is read and discarded.
 pub const EXEC_OUTPUT_MAX: usize = 16 * 1024;
 
-/// How a command in a container ended.
+/// The result of running a command in a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecOutcome {
-    /// It ended by itself.
+    /// The command exited within the timeout.
     Exited {
         /// Its exit code.
         code: i64,
-        /// What it wrote to stdout and stderr, at most [`EXEC_OUTPUT_MAX`] bytes from the start.
+        /// The first [`EXEC_OUTPUT_MAX`] bytes of its combined stdout and stderr.
         output: Bytes,
     },
-    /// It still ran when the time was up. It is being ended, with all that it has started.
+    /// The timeout expired. The command and its descendants are being killed.
     TimedOut,
 }

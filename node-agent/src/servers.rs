@@ -1,5 +1,5 @@
-//! The narrow door to the API servers: the few things that running pods needs of them. The client
-//! crate stands behind it in an agent, a map in tests.
+//! The narrow interface to the API servers that running pods requires. The real implementation uses the client crate;
+//! tests use an in-memory fake.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -13,49 +13,50 @@ use crate::account::Terms;
 use crate::pod::DesiredPod;
 use crate::runtime::PodRef;
 
-/// The name under which the agent writes.
+/// The agent's field manager name.
 pub const MANAGER: &str = "skiff-agent";
 
-/// Names of images in one question: together they have to fit the head of a request.
+/// Maximum image names per request, so that the query string fits in the request head.
 const NAMES_MAX: usize = 20;
 
-/// An answer that is being waited for.
+/// The future returned by a [`Servers`] method.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
 
-/// Whether the pod that was spoken of is still there.
+/// Whether the patched object still exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// The servers know it.
+    /// The object exists.
     Known,
-    /// It is gone, or another pod has its name now.
+    /// The object was deleted, or replaced by another with the same name.
     Gone,
 }
 
-/// What running pods needs of the servers.
+/// The API operations needed to run pods.
 pub trait Servers: Send + Sync + 'static {
-    /// Reads an object; none if it does not exist.
+    /// Reads an object; `None` if it does not exist.
     fn read<'a>(&'a self, key: &'a Key) -> Answer<'a, Option<Value>>;
 
-    /// A new token of a pod's ServiceAccount, bound to the pod.
+    /// Requests a new ServiceAccount token that is bound to the pod.
     fn token<'a>(&'a self, pod: &'a DesiredPod, terms: &'a Terms) -> Answer<'a, String>;
 
-    /// Merges a strategic patch into a pod's status. The patch names the pod's uid.
+    /// Applies a strategic merge patch to a pod's status. The patch includes the pod's uid.
     fn report<'a>(&'a self, pod: &'a PodRef, patch: Value) -> Answer<'a, Presence>;
 
-    /// Deletes a pod of which nothing is left here; not another one of its name.
+    /// Completes the deletion of a pod that is fully removed from this node. A uid precondition protects a new pod with
+    /// the same name.
     fn confirm<'a>(&'a self, pod: &'a PodRef) -> Answer<'a, ()>;
 
-    /// Whether everybody who sends to endpoints follows them up to a revision; a server waits for it
-    /// so long before it says no.
+    /// Whether all nodes and gateways have applied the endpoints up to `revision`. The server waits up to `wait` before
+    /// returning false.
     fn applied<'a>(&'a self, revision: Revision, wait: Duration) -> Answer<'a, bool>;
 
-    /// Which of these images the cluster's workloads are made of, or may go back to.
+    /// Which of these images the cluster's workloads use or may roll back to.
     fn needed_images<'a>(&'a self, names: &'a [String]) -> Answer<'a, BTreeSet<String>>;
 
-    /// Creates an Event; its name is its own.
+    /// Creates an Event. Its name must be unique.
     fn create_event<'a>(&'a self, namespace: &'a str, event: Value) -> Answer<'a, ()>;
 
-    /// Merges a patch into an Event.
+    /// Applies a merge patch to an Event.
     fn patch_event<'a>(&'a self, key: &'a Key, patch: Value) -> Answer<'a, Presence>;
 }
 
@@ -150,7 +151,7 @@ impl Servers for Client {
                 .create::<Value>(Kind::Event, Some(namespace), &event, &options)
                 .await
             {
-                // Its name is its own, so it can only be this one, sent twice.
+                // The name is unique, so a conflict means that this same request was sent twice.
                 Err(error) if error.is(Reason::AlreadyExists) => Ok(()),
                 created => created.map(|_| ()),
             }

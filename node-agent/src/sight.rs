@@ -1,5 +1,5 @@
-//! What the runtime shows, sorted by pod: the other half of what deciding needs.
-//! A snapshot; nothing here outlives the pass that it was made for.
+//! The runtime's sandboxes and containers, grouped by pod: the observed state from which actions are computed. Each
+//! pass takes a new snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use crate::runtime::{
     ContainerId, ContainerState, Observed, ObservedContainer, ObservedSandbox, PodRef, SandboxId,
 };
 
-/// Everything of this node that exists, by the uid of its pod.
+/// The observed state of all pods on this node, by pod uid.
 pub type Sights = BTreeMap<Arc<str>, Sight>;
 
-/// What exists of one pod.
+/// The existing sandboxes and containers of one pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sight {
-    /// Whose.
+    /// The pod's namespace, name and uid.
     pub pod: PodRef,
-    /// Its sandboxes, by attempt.
+    /// The pod's sandboxes, sorted by attempt.
     pub sandboxes: Vec<ObservedSandbox>,
-    /// Its containers by name, each list by attempt.
+    /// The pod's containers by name, each list sorted by attempt.
     pub containers: BTreeMap<Arc<str>, Vec<ObservedContainer>>,
-    /// Those of them that the agent has ended, or is about to, to start them anew.
+    /// The containers that the agent has stopped, or is stopping, in order to restart them.
     pub renewed: BTreeSet<ContainerId>,
 }
 
 impl Sight {
-    /// Nothing of that pod.
+    /// The state of a pod with no sandboxes or containers.
     #[must_use]
     pub const fn empty(pod: PodRef) -> Self {
         Self {
@@ -36,14 +36,14 @@ impl Sight {
         }
     }
 
-    /// The newest sandbox that runs.
+    /// The newest running sandbox.
     #[must_use]
     pub fn sandbox(&self) -> Option<&ObservedSandbox> {
         self.sandboxes.iter().rev().find(|sandbox| sandbox.running)
     }
 
-    /// The sandbox that the pod's containers are in: the newest that runs, or, once none runs any
-    /// more, the one where a container was started last.
+    /// The pod's current sandbox: the newest running one, or else the one in which a container was most recently
+    /// started.
     #[must_use]
     pub fn home(&self) -> Option<&SandboxId> {
         let started = self
@@ -54,13 +54,13 @@ impl Sight {
         running.or_else(|| last().map(|one| &one.sandbox))
     }
 
-    /// The newest attempt at a container.
+    /// The newest attempt of the named container.
     #[must_use]
     pub fn latest(&self, name: &str) -> Option<&ObservedContainer> {
         self.containers.get(name)?.last()
     }
 
-    /// The newest attempt at a container that was started, and the one before it.
+    /// The two newest attempts of the named container that were started, newest first.
     #[must_use]
     pub fn started(&self, name: &str) -> [Option<&ObservedContainer>; 2] {
         let attempts = self.containers.get(name).into_iter().flatten().rev();
@@ -68,31 +68,31 @@ impl Sight {
         [started.next(), started.next()]
     }
 
-    /// Every container, whatever its name.
+    /// All attempts of all containers.
     pub fn all(&self) -> impl Iterator<Item = &ObservedContainer> {
         self.containers.values().flatten()
     }
 
-    /// The container with that id.
+    /// Looks up a container by id.
     #[must_use]
     pub fn by_id(&self, id: &ContainerId) -> Option<&ObservedContainer> {
         self.all().find(|container| container.id == *id)
     }
 
-    /// Whether nothing is left of the pod.
+    /// Whether the pod has no sandboxes or containers.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sandboxes.is_empty() && self.containers.is_empty()
     }
 }
 
-/// Whether a container runs.
+/// Whether a container is running.
 #[must_use]
 pub const fn is_running(container: &ObservedContainer) -> bool {
     matches!(container.state, ContainerState::Running { .. })
 }
 
-/// Sorts what the runtime listed.
+/// Groups the runtime's list by pod.
 #[must_use]
 pub fn sort(observed: Observed) -> Sights {
     let mut sights = Sights::new();

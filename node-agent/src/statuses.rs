@@ -1,5 +1,5 @@
-//! Brings pods' statuses to the servers: only what has changed, several at a time, and again when
-//! the servers were away. What waits here is the newest status of each pod, never a history.
+//! Sends pod statuses to the servers: only changed ones, several in parallel, with retries. Only the newest status of
+//! each pod is queued.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,16 +16,16 @@ use crate::report::patch;
 use crate::runtime::PodRef;
 use crate::servers::Servers;
 
-/// Patches under way at once; the servers commit them in groups.
+/// Maximum concurrent status patches. The servers commit them in batches.
 const PARALLEL: usize = 16;
 
-/// A status that was sent and does not show is sent again after this.
+/// A sent status is sent again if it has not appeared in the watch after this time.
 const ECHO: Duration = Duration::from_secs(5);
 
-/// The wait after servers did not answer.
+/// Retry delay after a failed patch.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// Takes statuses; cheap to clone.
+/// The queue of pod statuses to send. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Statuses(Arc<Shared>);
 
@@ -37,16 +37,16 @@ struct Shared {
 
 struct Entry {
     pod: PodRef,
-    /// What the servers should know and may not.
+    /// The status waiting to be sent.
     waiting: Option<PodStatus>,
-    /// What they were told last, and when.
+    /// The last status sent, and when.
     sent: Option<(PodStatus, Instant)>,
-    /// They are being told right now; a newer status must not overtake.
+    /// A patch is in flight. A newer status must wait, so that patches arrive in order.
     under_way: bool,
 }
 
 impl Statuses {
-    /// Makes a pod's status known, unless the servers know it or are just being told.
+    /// Queues a pod's status, unless the servers already have it or it was just sent.
     pub fn tell(&self, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
         let mut pods = self.lock();
@@ -63,7 +63,7 @@ impl Statuses {
             .as_ref()
             .is_some_and(|(sent, at)| *sent == status && at.elapsed() < ECHO);
         if known {
-            // Its echo is here. If the servers write something else now, it is sent again at once.
+            // The watch has confirmed the status. If the servers overwrite it now, it is resent immediately.
             entry.sent = None;
         }
         if known || told {
@@ -74,12 +74,12 @@ impl Statuses {
         }
     }
 
-    /// Forgets the pods that `keep` does not name.
+    /// Keeps only the pods for which `keep` returns true.
     pub fn retain(&self, keep: impl Fn(&str) -> bool) {
         self.lock().retain(|uid, _| keep(uid));
     }
 
-    /// Sends what waits for as long as it is polled.
+    /// Sends queued statuses until dropped.
     pub async fn send(&self, servers: Arc<dyn Servers>) {
         let mut under_way = JoinSet::new();
         loop {
@@ -95,7 +95,7 @@ impl Statuses {
                 () = self.0.wake.notified(), if !full => {}
                 Some(ended) = under_way.join_next() => {
                     if let Err(error) = ended {
-                        tracing::error!(%error, "sending a status broke off");
+                        tracing::error!(%error, "the task sending a pod status failed");
                     }
                 }
             }
@@ -105,7 +105,7 @@ impl Statuses {
     async fn send_one(&self, servers: &dyn Servers, pod: PodRef, status: PodStatus) {
         let failed = servers.report(&pod, patch(&pod.uid, &status)).await.err();
         if let Some(error) = &failed {
-            tracing::debug!(%pod, error = %Chain(error), "status not sent; will retry");
+            tracing::debug!(%pod, error = %Chain(error), "cannot send a pod status; will retry");
             tokio::time::sleep(RETRY).await;
         }
         if let Some(entry) = self.lock().get_mut(&pod.uid) {
@@ -118,7 +118,7 @@ impl Statuses {
         self.0.wake.notify_one();
     }
 
-    /// The next status to send; it counts as sent from now on.
+    /// Takes the next status to send and marks it as in flight.
     fn take(&self) -> Option<(PodRef, PodStatus)> {
         let mut pods = self.lock();
         let entry = pods

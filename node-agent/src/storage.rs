@@ -1,5 +1,5 @@
-//! Ends pods that take more of the node's disk than they may (`emptyDir.sizeLimit`, limits on
-//! `ephemeral-storage`), as the kubelet does. [`verdict`] decides; [`Watch`] measures.
+//! Evicts pods that exceed `emptyDir.sizeLimit` or their `ephemeral-storage` limits, as the kubelet does. [`Watch`]
+//! measures usage and [`verdict`] decides.
 
 mod walk;
 mod watch;
@@ -17,21 +17,21 @@ pub(crate) use watch::folder;
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::pod_limit::{PodLimit, limit};
 
-/// The resource, as manifests call it.
+/// The resource name in pod specs.
 const RESOURCE: &str = "ephemeral-storage";
 
-/// What a pod takes of the disk, in bytes.
+/// A pod's disk usage, in bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Used {
-    /// Its empty directories that are not in memory, by name.
+    /// Usage of each disk-backed `emptyDir` volume, by name.
     pub volumes: BTreeMap<String, i64>,
-    /// What its containers wrote to their own file systems and logs, by name.
+    /// Usage of each container's writable layer and logs, by name.
     pub containers: BTreeMap<String, i64>,
-    /// Files that the agent made and containers may write to: `/etc/hosts`, last messages.
+    /// Usage of agent-created files that containers can write: `/etc/hosts` and termination messages.
     pub files: i64,
 }
 
-/// Why a pod has to go, in the kubelet's words; none if it keeps to its limits.
+/// The eviction message, in the kubelet's wording; `None` if the pod is within its limits.
 #[must_use]
 pub fn verdict(pod: &DesiredPod, used: &Used) -> Option<String> {
     let spec = pod.spec();
@@ -66,16 +66,16 @@ pub fn verdict(pod: &DesiredPod, used: &Used) -> Option<String> {
     .next()
 }
 
-/// What has to be measured of a pod.
+/// Which parts of a pod's disk usage must be measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measured {
-    /// Volumes with a limit of their own.
+    /// Only the volumes that have a `sizeLimit`.
     Volumes,
-    /// Everything: its containers are limited.
+    /// Everything, because a container has an `ephemeral-storage` limit.
     All,
 }
 
-/// What has to be measured of a pod; none if it has no limits.
+/// Which parts of a pod must be measured; `None` if it has no storage limits.
 fn measured(pod: &DesiredPod) -> Option<Measured> {
     if PodLimit::of(pod, RESOURCE).is_set {
         return Some(Measured::All);
@@ -86,7 +86,7 @@ fn measured(pod: &DesiredPod) -> Option<Measured> {
     is_limited.then_some(Measured::Volumes)
 }
 
-/// The limit of an empty directory on the disk, in bytes and as it is written. One in memory can't
+/// The `sizeLimit` of a disk-backed `emptyDir`, in bytes and as written. `None` for a memory-backed one, which cannot
 /// exceed its limit.
 fn size_limit(volume: &Volume) -> Option<(i64, &str)> {
     let source = volume.empty_dir.as_ref()?;
@@ -95,17 +95,17 @@ fn size_limit(volume: &Volume) -> Option<(i64, &str)> {
     (source.medium.as_deref() != Some("Memory")).then_some((bytes, text))
 }
 
-/// Pods that this node has ended, and why, until the servers know it.
+/// The pods that this node is evicting, with their messages, until their phase on the servers is terminal.
 #[derive(Debug, Default)]
 pub struct Evicted(Mutex<BTreeMap<Arc<str>, Arc<str>>>);
 
 impl Evicted {
-    /// Ends a pod.
+    /// Records that a pod must be evicted.
     pub fn note(&self, uid: &Arc<str>, why: &str) {
         self.lock().insert(Arc::clone(uid), why.into());
     }
 
-    /// Marks the pods that have to go.
+    /// Sets the eviction message on the affected pods, and forgets pods that are terminal or gone.
     pub fn mark(&self, pods: &mut Pods) {
         let mut evicted = self.lock();
         evicted.retain(|uid, _| pods.get(uid).is_some_and(|pod| !pod.terminal));

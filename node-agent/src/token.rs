@@ -1,4 +1,4 @@
-//! The join token: what a person hands to a new node so that both sides can trust each other.
+//! The join token, which lets a new node and the servers authenticate each other.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,13 +13,13 @@ pub struct JoinToken {
     ca_hash: String,
 }
 
-/// The text is no join token.
+/// The text is not a valid join token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("join token: expected ID.SECRET.SHA256, as `skiff token create` prints it")]
+#[error("invalid join token: expected ID.SECRET.SHA256, as printed by `skiff token create`")]
 pub struct NoToken;
 
 impl JoinToken {
-    /// The whole token, as it goes into the `Authorization` header.
+    /// The whole token, for the `Authorization` header.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.text
@@ -31,14 +31,14 @@ impl JoinToken {
         &self.ca_hash
     }
 
-    /// Whether this is the CA that the token was made for.
+    /// Whether a CA certificate (DER) matches the hash in the token.
     #[must_use]
     pub fn vouches_for(&self, ca_der: &[u8]) -> bool {
         sha256_hex(ca_der) == self.ca_hash
     }
 }
 
-/// The SHA-256 of some bytes, in hex.
+/// The SHA-256 of `bytes`, in hex.
 pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, bytes))
 }
@@ -66,7 +66,7 @@ impl FromStr for JoinToken {
     }
 }
 
-/// Without the secret: this ends up in logs.
+/// Omits the secret, because this output ends up in logs.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "JoinToken({}…)", self.id)

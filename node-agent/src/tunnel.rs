@@ -1,6 +1,6 @@
-//! The reverse connection: the agent dials every server and then answers requests on that very
-//! connection. So it listens on no port, and works from behind NAT and firewalls.
-//! Heartbeats ride here; their pace is the machine's monotonic clock, so no wall clock matters.
+//! The reverse connection: the agent dials every server, then serves that server's requests on the same connection. The
+//! agent therefore listens on no port and works behind NAT and firewalls. Heartbeats use this connection too, timed by
+//! the monotonic clock.
 
 mod answer;
 mod beats;
@@ -36,71 +36,69 @@ use crate::refusal::Refused;
 use crate::runtime::Runtime;
 use crate::usage::Meter;
 
-/// The TLS protocol name of a reverse connection.
+/// The ALPN protocol name of a reverse connection.
 pub const ALPN: &[u8] = b"skiff-agent/1";
 
-/// The first wait after a connection broke or could not be made: half of it is chance, so that a
-/// server that comes back isn't stormed.
+/// Initial delay before reconnecting. Half of it is jitter, so that agents do not all hit a recovering server at once.
 const WAIT_FIRST: Duration = Duration::from_millis(100);
 
-/// A server that comes back is dialled within this: it takes a node for lost after three seconds of
-/// silence.
+/// Maximum delay before reconnecting. Short, because a server considers a node unreachable after three seconds without
+/// heartbeats.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// A server that answers no ping is gone after these two together.
+/// A server that does not respond to HTTP/2 pings is disconnected after the interval plus the timeout.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Requests at the same time on one connection. A server gives half of them to its clients.
+/// Maximum concurrent requests per connection. A server lets its clients use half of them.
 const STREAMS_MAX: u32 = 1024;
 
-/// Unread bytes of one request. The connection has room for all requests together, so a process that does not
-/// read its input holds up no other one.
+/// The flow-control window of one request. The connection's window covers all requests at once, so a process that does
+/// not read its input blocks no other request.
 const WINDOW: u32 = 256 << 10;
 
-/// The longest record of a session fits into one frame.
+/// Maximum HTTP/2 frame size; large enough for the longest session record.
 const FRAME_MAX: u32 = 64 << 10;
 
-/// What the requests are answered from.
+/// Maintains the reverse connections and holds the state needed to serve their requests.
 pub struct Tunnel {
-    /// Where leases go.
+    /// Receives the fencing leases that the leader grants.
     pub fence: Arc<crate::fence::Fence>,
-    /// The id of this process: it tells the agent from another one with the same key.
+    /// The id of this process. It distinguishes this agent from another one with the same key.
     pub agent_id: String,
-    /// Who the agent is; renewed while it runs.
+    /// The agent's identity, which changes on certificate renewal.
     pub identity: watch::Receiver<Arc<Identity>>,
-    /// The pace of heartbeats.
+    /// Interval between heartbeats.
     pub heartbeat: Duration,
-    /// Where containers run.
+    /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
-    /// Where images go that people send.
+    /// Imports uploaded image archives.
     pub images: Loader,
     /// The node's volumes.
     pub volumes: crate::volumes::Volumes,
-    /// Measures what is used.
+    /// Measures CPU and memory usage.
     pub meter: Meter,
-    /// What exists.
+    /// The current pods and their containers.
     pub view: watch::Receiver<View>,
-    /// Up to which revision the endpoints of services are in effect on this node; 0 while nobody
-    /// here makes use of them.
+    /// The revision of Service endpoints applied on this node; 0 while nothing on this node uses endpoints.
     pub applied: watch::Receiver<Revision>,
-    /// The servers that are connected at the moment.
+    /// The currently connected servers.
     pub connected: watch::Sender<BTreeSet<Server>>,
-    /// Told when there is news of the servers.
+    /// Notified when a server signals that the server list or the CAs have changed.
     pub news: Arc<Notify>,
-    /// Told when a server deals no more with this agent.
+    /// Set when a server rejects this agent.
     pub refused: watch::Sender<Option<Refused>>,
-    /// Whether a server has ever taken this process for the one that speaks for its node. Another one may,
-    /// with the same key: its data directory was copied.
+    /// Whether any server has ever accepted this process as the node's agent. A process with a copied data directory
+    /// has the same key and may have been accepted instead.
     pub welcome: watch::Sender<bool>,
 }
 
-/// Why a reverse connection could not be made or ended.
+/// Why a reverse connection failed or was lost.
 #[derive(Debug, thiserror::Error)]
 enum TunnelError {
-    #[error("use the node's certificate")]
+    #[error("cannot use the node's certificate")]
     Tls(#[source] skiff_client::TlsError),
-    #[error("dial {server}")]
+    #[error("cannot dial {server}")]
     Dial {
         server: String,
         #[source]
@@ -111,7 +109,7 @@ enum TunnelError {
         String::from_utf8_lossy(ALPN)
     )]
     NotSkiff { server: String },
-    #[error("connection to {server}")]
+    #[error("lost the connection to {server}")]
     Broken {
         server: String,
         #[source]
@@ -119,15 +117,15 @@ enum TunnelError {
     },
 }
 
-/// How a server that fails is dialled again.
+/// The reconnect state for one server.
 #[derive(Debug)]
 struct Redial {
     wait: Duration,
-    /// Whether people have been told.
+    /// Whether the current failure has been logged as a warning.
     failing: bool,
-    /// Whether the server has ever dealt with this agent.
+    /// Whether the server has ever accepted this process.
     worked: bool,
-    /// Since when it says that another process speaks for the node.
+    /// When the server first reported that another process is the node's agent.
     taken: Option<Instant>,
 }
 
@@ -142,7 +140,7 @@ impl Redial {
         }
     }
 
-    /// The next wait; `chance` in `0.0..1.0` spreads it over its upper half.
+    /// The next reconnect delay. `chance`, in `0.0..1.0`, scales it to between half and all of the current back-off.
     fn wait(&mut self, chance: f64) -> Duration {
         let wait = self.wait.mul_f64(0.5 + chance / 2.0);
         self.wait = (self.wait * 2).min(WAIT_MAX);
@@ -150,7 +148,7 @@ impl Redial {
     }
 }
 
-/// A server that counts as connected for as long as this exists.
+/// A guard that keeps a server in the `connected` set until it is dropped.
 struct Link<'a> {
     connected: &'a watch::Sender<BTreeSet<Server>>,
     server: &'a Server,
@@ -174,7 +172,7 @@ impl Drop for Link<'_> {
 }
 
 impl Tunnel {
-    /// Keeps a connection to one server for as long as it is polled.
+    /// Maintains the connection to one server, reconnecting as needed. Runs until dropped.
     async fn keep(self: Arc<Self>, server: Server) {
         let (mut redial, mut told_of_ca) = (Redial::new(), false);
         loop {
@@ -182,7 +180,7 @@ impl Tunnel {
             let identity = Arc::clone(&self.identity.borrow());
             let ended = Arc::clone(&self).connection(&server, &identity, &word);
             let ended = ended.await;
-            // What is said of a certificate that was replaced meanwhile is no news.
+            // Ignore a rejection of a certificate that has since been replaced.
             let current = Arc::ptr_eq(&identity, &self.identity.borrow());
             let refused = redial.learn(&word, Instant::now()).filter(|_| current);
             told_of_ca &= !word.was_accepted();
@@ -200,11 +198,11 @@ impl Tunnel {
                 }
                 Ok(()) => tracing::debug!(%server, "the server closed the connection"),
                 Err(error) if redial.failing => {
-                    tracing::debug!(error = %Chain(&error), "still no connection");
+                    tracing::debug!(error = %Chain(&error), "still cannot connect to the server");
                 }
                 Err(error) => {
                     redial.failing = true;
-                    tracing::warn!(error = %Chain(&error), "no connection; will retry");
+                    tracing::warn!(error = %Chain(&error), "the connection to a server failed; will retry");
                 }
             }
             if refused.is_some() {
@@ -214,7 +212,7 @@ impl Tunnel {
         }
     }
 
-    /// Dials, and serves the connection until it ends.
+    /// Connects to the server and serves requests until the connection closes.
     async fn connection(
         self: Arc<Self>,
         server: &Server,
@@ -248,7 +246,7 @@ impl Tunnel {
             })
     }
 
-    /// Answers requests on an open connection until it ends.
+    /// Serves requests on an open connection until it closes.
     async fn serve<S>(self: Arc<Self>, stream: S, word: Arc<Word>) -> Result<(), hyper::Error>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -1,6 +1,7 @@
-//! Measures what the node and its containers use, only when a server asks.
+//! Measures the CPU and memory usage of the node and its containers, on request from a server.
 //!
-//! The kernel counts processor time, so a rate takes two samples. The samples of recent requests are kept for that.
+//! The kernel reports cumulative CPU time, so a rate needs two samples. The samples of recent requests are kept for
+//! that.
 
 pub(crate) mod kernel;
 
@@ -16,19 +17,20 @@ use tokio::time::Instant;
 use crate::runtime::{ContainerId, ContainerState, Runtime};
 use crate::sight::{Sight, Sights, is_running};
 
-/// The least time between two samples, however often servers ask. A first request waits so long.
+/// Minimum interval between samples, however frequent the requests. The first request waits this long for its second
+/// sample.
 const GAP: Duration = Duration::from_millis(500);
-/// The time that a rate covers if servers ask often enough.
+/// The period that a CPU rate covers when requests are frequent enough.
 const WINDOW: Duration = Duration::from_secs(10);
-/// An older sample says too little about the present.
+/// Samples older than this are discarded.
 const AGE_MAX: Duration = Duration::from_secs(70);
 
-/// What the kernel has counted of a machine or a container.
+/// The kernel's usage counters for a machine or a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Counters {
-    /// Processor time since the start.
+    /// Cumulative CPU time, in nanoseconds.
     pub cpu_nanos: u64,
-    /// The working set.
+    /// The memory working set, in bytes.
     pub memory_bytes: u64,
 }
 
@@ -44,7 +46,7 @@ struct Sample {
 }
 
 impl Meter {
-    /// Measures. There is no answer only while the process ends.
+    /// Measures the current usage. Returns `None` only while the process is shutting down.
     pub(crate) async fn measure(
         &self,
         runtime: &Arc<dyn Runtime>,
@@ -91,7 +93,7 @@ fn sample(runtime: &dyn Runtime, sights: &Sights) -> Sample {
     }
 }
 
-/// The usage between two samples. A container that only the second sample has is measured from its start.
+/// The usage between two samples. A container that is only in the second sample is measured from its start.
 fn between(first: &Sample, last: &Sample, sights: &Sights, now: Millis) -> NodeUsage {
     let window = last.at.duration_since(first.at);
     let mut found = NodeUsage {

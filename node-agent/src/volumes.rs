@@ -1,6 +1,6 @@
-//! A pod's volumes as directories of this machine, under `pods/<uid>/` of the data directory.
-//! Everything here is idempotent: making volumes again only writes what has changed.
-//! All calls touch the disk: callers keep them off the async threads.
+//! Stores a pod's volumes as directories under `pods/<uid>/` in the data directory. All operations are idempotent:
+//! preparing volumes again writes only what has changed. All calls do blocking I/O, so callers must keep them off the
+//! async threads.
 
 mod archive;
 mod atomic;
@@ -39,43 +39,43 @@ use crate::refs::Refs;
 use crate::runtime::MountSpace;
 use empty_dir::{is_memory, memory_dir};
 
-/// Why a volume could not be made.
+/// Why a volume could not be prepared or mounted.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    /// What it should hold cannot be had.
-    #[error("volume {volume:?}")]
+    /// The volume's content is unavailable.
+    #[error("cannot populate volume {volume:?}")]
     Content {
         /// The volume's name.
         volume: String,
-        /// What is missing.
+        /// The underlying error.
         #[source]
         source: ContentError,
     },
-    /// The disk said no.
-    #[error("volume {volume:?}: {step} {path}")]
+    /// A file system operation failed.
+    #[error("volume {volume:?}: cannot {step} {path}")]
     Disk {
         /// The volume's name.
         volume: String,
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// Where.
+        /// The affected path.
         path: PathBuf,
-        /// The system's word.
+        /// The underlying I/O error.
         #[source]
         source: io::Error,
     },
-    /// A path of the machine is not what the pod says it is.
+    /// A `hostPath` does not have the declared type.
     #[error("volume {volume:?}: hostPath type check failed: {path} is not a {expected}")]
     HostPath {
         /// The volume's name.
         volume: String,
-        /// The path.
+        /// The path on the host.
         path: PathBuf,
-        /// The type asked for.
+        /// The declared type.
         expected: String,
     },
-    /// A source of a kind that is not supported.
-    #[error("volume {volume:?}: its kind of source is not supported by this node")]
+    /// The volume's source type is not supported.
+    #[error("volume {volume:?}: this node does not support its volume type")]
     Unsupported {
         /// The volume's name.
         volume: String,
@@ -83,44 +83,44 @@ pub enum VolumeError {
     /// A mount names a volume that the pod does not have.
     #[error("volume {volume:?} is not defined")]
     Unknown {
-        /// The name in the mount.
+        /// The volume name in the mount.
         volume: String,
     },
-    /// A path inside a volume that leads out of it.
+    /// A `subPath` resolves to a location outside the volume.
     #[error("volume {volume:?}: subPath {path:?} leads out of the volume")]
     Outside {
         /// The volume's name.
         volume: String,
-        /// The path.
+        /// The `subPath`.
         path: String,
     },
-    /// A `subPathExpr` names variables without a value.
+    /// A `subPathExpr` references variables that have no value.
     #[error("missing value for {names}")]
     NoValue {
-        /// The variables.
+        /// The variables' names.
         names: String,
     },
-    /// A `subPathExpr` became an absolute path.
+    /// A `subPathExpr` expanded to an absolute path.
     #[error("error SubPath `{path}` must not be an absolute path")]
     Absolute {
-        /// The path.
+        /// The expanded path.
         path: String,
     },
-    /// A `subPathExpr` became a path with `..` in it.
+    /// A `subPathExpr` expanded to a path that contains `..`.
     #[error("unable to provision SubPath `{path}`: must not contain '..'")]
     Backsteps {
-        /// The path.
+        /// The expanded path.
         path: String,
     },
-    /// Only the engine sees the files of a driver's volume.
+    /// A mount option needs access to the volume's files, which only Docker has for a driver's volume.
     #[error(
-        "volume {volume:?}: a Docker volume has no subPath, mountPropagation or recursiveReadOnly"
+        "volume {volume:?}: a Docker volume does not support subPath, mountPropagation or recursiveReadOnly"
     )]
     Driver {
         /// The volume's name.
         volume: String,
     },
-    /// Mounts that appear below a `subPath` cannot be passed on.
+    /// Mount propagation is not supported together with a `subPath`.
     #[error("volume {volume:?}: mountPropagation with a subPath is not supported by this node")]
     Propagation {
         /// The volume's name.
@@ -128,14 +128,14 @@ pub enum VolumeError {
     },
 }
 
-/// What volumes are made from, beside their pod.
+/// The inputs, other than the pod, needed to prepare volumes.
 #[derive(Clone, Copy, Debug)]
 pub struct Given<'a> {
-    /// The objects that they show.
+    /// The ConfigMaps, Secrets and tokens that the volumes project.
     pub refs: &'a Refs,
-    /// The node.
+    /// The node's properties.
     pub place: &'a Place,
-    /// Where the engine looks paths up.
+    /// The mount namespace in which Docker resolves paths.
     pub space: &'a MountSpace,
 }
 
@@ -147,7 +147,7 @@ pub struct Volumes {
 }
 
 impl Volumes {
-    /// Volumes below an agent's data directory.
+    /// Creates the handle for the volumes in an agent's data directory.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
         Self {
@@ -156,10 +156,10 @@ impl Volumes {
         }
     }
 
-    /// Makes or brings up to date all volumes of a pod.
+    /// Creates or updates all volumes of a pod.
     ///
     /// # Errors
-    /// [`VolumeError`] for the first that cannot be made.
+    /// [`VolumeError`] for the first volume that fails.
     pub fn prepare(&self, pod: &DesiredPod, given: &Given<'_>) -> Result<(), VolumeError> {
         for volume in pod.spec().volumes.iter().flatten() {
             self.make(pod, volume, given)?;
@@ -191,11 +191,11 @@ impl Volumes {
             return host_path::check(&volume.name, source);
         }
         if volume.nfs.is_some() || claim_name(pod, volume).is_some() {
-            // Attached before, and never refreshed.
+            // These are attached in an earlier step and need no refresh.
             return Ok(());
         }
         if volume.image.is_some() {
-            // Unpacked before: its content never changes.
+            // An image volume is unpacked in an earlier step, and its content never changes.
             return Ok(());
         }
         let content = content::of(volume, pod, given.refs, given.place)
@@ -212,13 +212,13 @@ impl Volumes {
         })
     }
 
-    /// Removes everything of a pod, whose containers are gone.
+    /// Removes all volumes and files of a pod whose containers are gone.
     ///
     /// # Errors
-    /// The disk said no; what is left is removed by the next call.
+    /// A file system operation failed. The next call removes the rest.
     pub fn remove(&self, uid: &str, space: &MountSpace) -> Result<(), VolumeError> {
         let failed = |step, path: PathBuf, source| VolumeError::Disk {
-            volume: "of the pod".into(),
+            volume: "(all)".into(),
             step,
             path,
             source,
@@ -243,7 +243,7 @@ impl Volumes {
             .collect()
     }
 
-    /// The file in which a container may leave its last message.
+    /// The path of a container attempt's termination message file.
     #[must_use]
     pub fn message_file(&self, uid: &str, container: &str, attempt: u32) -> PathBuf {
         self.root
@@ -252,19 +252,19 @@ impl Volumes {
             .join(format!("{container}-{attempt}"))
     }
 
-    /// A file that all containers of a pod share, by its name in `/etc`.
+    /// The path of a file that all containers of a pod share. `name` is its name in `/etc`.
     #[must_use]
     pub fn shared_file(&self, uid: &str, name: &str) -> PathBuf {
         self.root.join(uid).join(name)
     }
 
-    /// Writes that file. It is written in place: running containers have it mounted.
+    /// Writes a shared file. It is written in place, because running containers have it mounted.
     ///
     /// # Errors
-    /// The disk said no.
+    /// The write failed.
     pub fn write_shared_file(&self, uid: &str, name: &str, text: &str) -> Result<(), VolumeError> {
         let path = self.shared_file(uid, name);
-        // While it is written it is empty for a moment, so not without need.
+        // Writing truncates the file, so skip it if the content is unchanged.
         if holds(&path, text).unwrap_or(false) {
             return Ok(());
         }
@@ -278,7 +278,7 @@ impl Volumes {
         })
     }
 
-    /// What the files of a pod take that are no volumes, in bytes. Containers may write to them.
+    /// The total size, in bytes, of a pod's shared files and termination messages. Containers can write to them.
     pub(crate) fn files_size(&self, uid: &str) -> i64 {
         let dir = self.root.join(uid);
         let dirs = [dir.join("messages"), dir];
@@ -289,7 +289,7 @@ impl Volumes {
         sizes.sum()
     }
 
-    /// Where a volume is on this machine.
+    /// The path of a volume on this machine.
     pub(crate) fn dir(&self, pod: &DesiredPod, volume: &Volume) -> PathBuf {
         if let Some(source) = &volume.host_path {
             return PathBuf::from(&source.path);
@@ -305,11 +305,11 @@ impl Volumes {
     }
 }
 
-/// Removes what a pod whose containers are gone has outside of its agent's data directory: volumes in
-/// memory, and all that is mounted for it.
+/// Removes a deleted pod's memory-backed volumes and all its mounts, which removing the data directory would not clean
+/// up.
 ///
 /// # Errors
-/// It is there and stays.
+/// Something could not be unmounted or removed.
 pub(crate) fn forget(data_dir: Option<&Path>, uid: &str) -> io::Result<()> {
     stage::clear_all(uid, &MountSpace::own())?;
     if let Some(data_dir) = data_dir {
@@ -318,7 +318,7 @@ pub(crate) fn forget(data_dir: Option<&Path>, uid: &str) -> io::Result<()> {
     remove_all(&memory_dir(uid), &MountSpace::own())
 }
 
-/// Whether a file holds a text. Containers may have made it larger than the memory.
+/// Whether a file's content equals `text`. Limits the read, because a container may have made the file huge.
 fn holds(path: &Path, text: &str) -> io::Result<bool> {
     let mut found = Vec::new();
     let bytes_max = text.len() as u64 + 1;
@@ -326,10 +326,10 @@ fn holds(path: &Path, text: &str) -> io::Result<bool> {
     Ok(found == text.as_bytes())
 }
 
-/// Removes a folder, and nothing that is mounted in it.
+/// Removes a directory. Unmounts everything inside it first, so that mounted data is not deleted.
 fn remove_all(dir: &Path, space: &MountSpace) -> io::Result<()> {
     space.enter(|| mounted::clear(dir))?;
-    // The agent may see mounts of before it had a mount namespace of its own.
+    // Also unmount in the agent's own mount namespace, which may have inherited the mounts when it was created.
     mounted::clear(dir)?;
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -342,6 +342,6 @@ fn make_file(path: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)?;
     }
     fs::write(path, "")?;
-    // Whoever the container runs as may write its message.
+    // World-writable, so that the container can write its message as any user.
     fs::set_permissions(path, Permissions::from_mode(0o666))
 }

@@ -1,5 +1,5 @@
-//! Does what was planned for one pod, step by step. Decides nothing: a step that fails is noted,
-//! the steps that need it are left out, and the next plan takes it from there.
+//! Executes one pod's actions in order, and makes no decisions. A failed action is recorded and the actions that depend
+//! on it are skipped; the next pass recomputes what to do.
 
 mod claims;
 mod ephemeral;
@@ -44,73 +44,73 @@ use crate::sight::Sight;
 use crate::storage::Evicted;
 use crate::volumes::{Given, VolumeError, Volumes};
 
-/// A clock that can be read from anywhere.
+/// A shared function that returns the current time.
 pub type Clock = Arc<dyn Fn() -> Millis + Send + Sync>;
 
-/// What work on any pod needs.
+/// The shared dependencies for executing any pod's actions.
 pub struct Tools {
-    /// Where containers run.
+    /// The container runtime.
     pub runtime: Arc<dyn Runtime>,
-    /// Where configuration comes from and deletions are confirmed.
+    /// The API, for reading configuration and confirming deletions.
     pub servers: Arc<dyn Servers>,
-    /// The configuration that was read last.
+    /// The cache of ConfigMaps and Secrets.
     pub last_read: LastRead,
     /// The tokens of the pods' ServiceAccounts.
     pub tokens: Tokens,
-    /// Where volumes live.
+    /// The pods' volumes on disk.
     pub volumes: Volumes,
-    /// Where news go.
+    /// The queue of pod Events.
     pub events: Events,
-    /// Starts in flight; more would only slow each other down.
+    /// Limits concurrent starts, which would otherwise slow each other down.
     pub starts: Semaphore,
-    /// Image pulls in flight.
+    /// Limits concurrent image pulls.
     pub pulls: Pulls,
-    /// Where to ask for room before an image is fetched.
+    /// Frees disk space before a pull.
     pub room: Room,
-    /// The node, as pods may ask about it.
+    /// The node properties that the downward API exposes to pods.
     pub place: Place,
-    /// What pods may have of the node.
+    /// The host features that pods may use.
     pub allowance: Allowance,
-    /// Starts that failed.
+    /// Recent failed starts.
     pub failures: Arc<Mutex<Failures>>,
-    /// Pods that this node ends.
+    /// The pods that this node is evicting.
     pub evicted: Evicted,
-    /// Containers in their `postStart` hook.
+    /// The containers that are running their `postStart` hook.
     pub hooks: Hooks,
-    /// Containers that are ended to be started anew.
+    /// The containers that are being stopped for a restart.
     pub renewed: Renewed,
-    /// Services and where they run, as far as this node knows.
+    /// This node's current view of Services and their endpoints.
     pub catalog: watch::Receiver<Arc<Catalog>>,
-    /// What is known of names.
+    /// The inputs for pods' `resolv.conf` and `hosts` files.
     pub names: Names,
-    /// The machine's clock, by which the runtime dates what happens.
+    /// The wall clock, which the runtime also uses for its timestamps.
     pub clock: Clock,
-    /// How the pod network is.
+    /// The status of the pod network.
     pub network: watch::Receiver<NetworkState>,
-    /// Has pods under their network policies before they start.
+    /// Applies network policies to pods before they start.
     pub isolation: Isolation,
     /// The leases of fenced pods.
     pub fence: Arc<crate::fence::Fence>,
 }
 
-/// Why a step was not done.
+/// Why an action failed.
 #[derive(Debug)]
 enum Stopped {
-    /// It failed in a way that the plan must know of.
+    /// A failure to record, so that it shows in the pod's status and causes a back-off.
     Failed(FailureKind, String),
-    /// It failed in a way that the next look at the runtime will show.
+    /// A runtime error whose effect the next container list will show.
     Runtime(RuntimeError),
-    /// It failed in a way that needs no more than another try.
+    /// A transient failure that only needs a retry.
     Retry(String),
 }
 
 impl Tools {
-    /// The starts that failed.
+    /// Locks the record of failed starts.
     pub(crate) fn failures(&self) -> MutexGuard<'_, Failures> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Fetches the objects that a pod refers to.
+    /// Fetches the ConfigMaps and Secrets that a pod references.
     async fn fetch(&self, namespace: &str, wanted: Wanted) -> Result<Refs, Stopped> {
         let mut refs = Refs::default();
         for name in wanted {
@@ -118,7 +118,7 @@ impl Tools {
             let read = self.servers.read(&key).await;
             let object = self.last_read.learn(key, read).map_err(|error| {
                 let word = name.kind.word();
-                let message = format!("read {word} {:?}: {}", name.name, Chain(&error));
+                let message = format!("cannot read {word} {:?}: {}", name.name, Chain(&error));
                 Stopped::Failed(FailureKind::Config, message)
             })?;
             refs.insert(name, object.as_deref());
@@ -126,10 +126,10 @@ impl Tools {
         Ok(refs)
     }
 
-    /// Brings the files of a pod's volumes up to date.
+    /// Refreshes the files in a pod's volumes.
     pub(crate) async fn refresh_volumes(&self, pod: Arc<DesiredPod>) {
         if let Err(Stopped::Failed(_, why)) = self.make_volumes(&pod).await {
-            tracing::debug!(pod = %pod.pod, why, "volumes are not up to date");
+            tracing::debug!(pod = %pod.pod, why, "cannot refresh a pod's volumes");
         }
     }
 
@@ -158,15 +158,15 @@ impl Tools {
         on_disk(move || volumes.remove(&uid, &space)).await
     }
 
-    /// Removes the volumes of a pod that went while no agent was here.
+    /// Removes the volumes of a pod that was deleted while no agent was running.
     pub(crate) async fn remove_old_volumes(&self, uid: Arc<str>) {
         if let Err(stopped) = self.remove_volumes(uid).await {
-            tracing::warn!(?stopped, "old volumes stay");
+            tracing::warn!(?stopped, "cannot remove the volumes of a deleted pod");
         }
     }
 }
 
-/// Does disk work off the async threads.
+/// Runs blocking disk I/O off the async threads.
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static,
 ) -> Result<T, Stopped> {
@@ -180,36 +180,36 @@ async fn on_disk<T: Send + 'static>(
     }
 }
 
-/// How work on a pod ended.
+/// The result of executing a pod's actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// All steps were tried.
+    /// All actions were attempted.
     Done,
-    /// A step failed that the steps after it needed.
+    /// An action failed, and the remaining ones depended on it.
     Stuck,
-    /// The servers know that nothing is left of the pod.
+    /// The pod's deletion was confirmed to the servers.
     Confirmed,
 }
 
-/// Work on one pod.
+/// The execution of one pod's actions.
 pub struct Work {
-    /// What it is done with.
+    /// The shared dependencies.
     pub tools: Arc<Tools>,
-    /// Which pod.
+    /// The pod's namespace, name and uid.
     pub pod: PodRef,
-    /// The pod, unless the servers no longer have it.
+    /// The desired pod; `None` if it no longer exists in the API.
     pub desired: Option<Arc<DesiredPod>>,
-    /// What existed when it was planned.
+    /// The observed state from which the actions were computed.
     pub sight: Sight,
-    /// Whether the pod was waited for to be kept to its network policies.
+    /// Whether the wait for the pod's network policies has already happened.
     pub isolated: bool,
-    /// When its first container was told to end.
+    /// When the first container began stopping.
     pub ending: Option<Instant>,
 }
 
 impl Work {
-    /// Does the steps in their order. When one fails, only those steps go on that do not need it:
-    /// one main container can start where another cannot.
+    /// Executes the actions in order. After a failure, only independent actions continue: for example, one main
+    /// container can start although another cannot.
     pub async fn carry_out(mut self, actions: Vec<Action>) -> Outcome {
         for action in actions {
             match self.step(&action).await {
@@ -251,17 +251,17 @@ impl Work {
         }
     }
 
-    /// Writes a failure down where the next plan and the people will find it. Says whether the
-    /// steps after it make sense.
+    /// Records a failed action in the failure list and as an Event, or logs it. Returns whether the remaining actions
+    /// should run.
     fn note(&self, action: &Action, stopped: Stopped) -> bool {
         let (kind, message) = match stopped {
             Stopped::Failed(kind, message) => (kind, message),
             Stopped::Runtime(error) => {
-                tracing::warn!(pod = %self.pod, error = %Chain(&error), "step failed; will retry");
+                tracing::warn!(pod = %self.pod, error = %Chain(&error), "a pod action failed; will retry");
                 return self.stays() && matches!(action, Action::RemoveSandbox(_));
             }
             Stopped::Retry(why) => {
-                tracing::warn!(pod = %self.pod, error = why, "step failed; will retry");
+                tracing::warn!(pod = %self.pod, error = why, "a pod action failed; will retry");
                 return false;
             }
         };
@@ -308,7 +308,7 @@ impl Work {
             .is_some_and(|part| matches!(part.role, Role::Main | Role::Ephemeral))
     }
 
-    /// Whether the pod is to go on, which a sandbox that cannot be removed must not prevent.
+    /// Whether the pod should keep running. If so, failing to remove an old sandbox must not block it.
     fn stays(&self) -> bool {
         let pod = self.desired.as_ref();
         pod.is_some_and(|pod| pod.deletion.is_none())
@@ -325,7 +325,7 @@ impl Work {
     }
 }
 
-/// The reason of the event that tells of a failure, in Kubernetes' words.
+/// The Event reason for a failure, using Kubernetes' reason where one exists.
 const fn event_reason(kind: FailureKind) -> &'static str {
     match kind {
         FailureKind::Unsupported => "Unsupported",

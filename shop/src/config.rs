@@ -1,36 +1,36 @@
-//! The command line and the environment, parsed once into plain data.
+//! Parses the command line and environment into the shop's configuration.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What `shop` without sense in its arguments prints.
+/// The usage text, printed for invalid arguments.
 pub(crate) const USAGE: &str = "\
 usage: shop SERVICE [FLAG VALUE]…
 
   SERVICE         user, cart, payment, order or front
-  --listen A:P    where to serve (LISTEN; 0.0.0.0:8080)
-  --user H:P      where the neighbours are (USER_ADDR, CART_ADDR, PAYMENT_ADDR, ORDER_ADDR);
+  --listen A:P    address to listen on (LISTEN; 0.0.0.0:8080)
+  --user H:P      addresses of the other services (USER_ADDR, CART_ADDR, PAYMENT_ADDR, ORDER_ADDR);
   --cart H:P      `order` calls user, cart and payment, `front` shows all four
   --payment H:P
   --order H:P
-  --ready-after S /readyz says no for the first S seconds (READY_AFTER)
-  --fail-after S  /healthz says no once S seconds have passed (FAIL_AFTER)
+  --ready-after S /readyz fails for the first S seconds (READY_AFTER)
+  --fail-after S  /healthz fails after S seconds (FAIL_AFTER)
 
-SHOP_VERSION names the version that each answer carries.";
+SHOP_VERSION sets the version reported in each response.";
 
 /// Which of the five services this process is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
-    /// Knows who the customers are.
+    /// Serves customer records.
     User,
     /// Keeps each customer's cart, in memory.
     Cart,
-    /// Takes money and gives receipts.
+    /// Accepts payments and returns receipts.
     Payment,
-    /// Turns a cart into an order by asking the other three.
+    /// Turns a cart into an order by calling the user, cart and payment services.
     Order,
-    /// What a visitor sees: the state of the whole shop.
+    /// The frontend, which shows the state of the other four services.
     Front,
 }
 
@@ -43,7 +43,7 @@ impl Role {
         Self::Front,
     ];
 
-    /// The service's name on the command line and in its answers.
+    /// The service's name on the command line and in its responses.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::User => "user",
@@ -55,37 +55,37 @@ impl Role {
     }
 }
 
-/// Everything that was settled before the first request.
+/// The configuration, fixed at startup.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Config {
     pub(crate) role: Role,
     pub(crate) listen: SocketAddr,
-    /// `host:port` of each neighbour that was named.
+    /// `host:port` of each other service that was configured.
     pub(crate) neighbours: BTreeMap<Role, String>,
-    /// `/readyz` says no until then.
+    /// `/readyz` fails until this long after startup.
     pub(crate) ready_after: Duration,
-    /// `/healthz` says no from then on.
+    /// `/healthz` fails from this long after startup.
     pub(crate) fail_after: Option<Duration>,
-    /// The pod's name, where known, else the host's.
+    /// The pod name if known, otherwise the hostname.
     pub(crate) instance: String,
     pub(crate) version: String,
 }
 
 impl Config {
-    /// Reads flags, then for what they leave open the environment.
+    /// Parses the flags, falling back to environment variables.
     ///
     /// # Errors
-    /// One sentence that names the argument at fault.
+    /// A message that names the invalid argument.
     pub(crate) fn parse(
         args: impl IntoIterator<Item = String>,
         env: impl Fn(&str) -> Option<String>,
     ) -> Result<Self, String> {
         let mut args = args.into_iter();
-        let name = args.next().ok_or("which service?")?;
+        let name = args.next().ok_or("missing service name")?;
         let role = Role::ALL
             .into_iter()
             .find(|role| role.name() == name)
-            .ok_or_else(|| format!("no service is called `{name}`"))?;
+            .ok_or_else(|| format!("unknown service `{name}`"))?;
         let mut flags = flags(args)?;
         let mut setting = |flag: &str, variable: &str| flags.remove(flag).or_else(|| env(variable));
 
@@ -102,7 +102,7 @@ impl Config {
             })
             .collect();
         if let Some(flag) = flags.keys().next() {
-            return Err(format!("no flag is called `{flag}`"));
+            return Err(format!("unknown flag `{flag}`"));
         }
         Ok(Self {
             role,
@@ -120,13 +120,13 @@ impl Config {
     }
 }
 
-/// `--name value` pairs.
+/// Parses `--name value` pairs.
 fn flags(mut args: impl Iterator<Item = String>) -> Result<BTreeMap<String, String>, String> {
     let mut flags = BTreeMap::new();
     while let Some(flag) = args.next() {
         let value = args
             .next()
-            .ok_or_else(|| format!("{flag}: a value must follow"))?;
+            .ok_or_else(|| format!("{flag}: missing value"))?;
         flags.insert(flag, value);
     }
     Ok(flags)
@@ -176,15 +176,15 @@ mod tests {
     #[test]
     fn nonsense_is_named() {
         let cases = [
-            ("", "which service?"),
-            ("shipping", "no service is called `shipping`"),
-            ("user --listen", "--listen: a value must follow"),
+            ("", "missing service name"),
+            ("shipping", "unknown service `shipping`"),
+            ("user --listen", "--listen: missing value"),
             ("user --listen here", "--listen here: not an address:port"),
             (
                 "user --fail-after soon",
                 "--fail-after soon: not a number of seconds",
             ),
-            ("user --colour red", "no flag is called `--colour`"),
+            ("user --colour red", "unknown flag `--colour`"),
         ];
         for (line, expected) in cases {
             assert_eq!(parse(line, &[]), Err(expected.to_owned()), "shop {line}");

@@ -1,38 +1,38 @@
-//! As much HTTP/1.1 as the shop needs: small heads, connections that carry one request after
-//! another, answers with a length. What is larger or slower than the limits here is refused.
+//! A minimal HTTP/1.1 server and client for the shop: small headers, keep-alive without pipelining, and responses with
+//! `Content-Length`. Requests that exceed the size or time limits are rejected.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-/// A peer that is silent for this long in the middle of something is given up.
+/// Read and write timeout in the middle of a request or response.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// A connection without a request for this long is closed; proxies give theirs up sooner.
+/// Keep-alive timeout between requests. Proxies close their idle connections sooner.
 const IDLE_MAX: Duration = Duration::from_secs(120);
-/// Request line and headers together; the shop's own are under 200 bytes.
+/// Maximum size of the request line and headers. The shop's own are under 200 bytes.
 const HEAD_BYTES_MAX: u64 = 16 * 1024;
-/// A request's body, which nothing here reads but to get behind it.
+/// Maximum size of a request body. Bodies are read only to be discarded.
 const BODY_BYTES_MAX: u64 = 64 * 1024;
-/// A neighbour's answer; carts and orders are lists of a few words.
+/// Maximum size of another service's response. Carts and orders are short lists.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
-/// A connection to a neighbour that takes longer leads to a machine that is gone.
+/// Connect timeout. A slower connection usually means that the target machine is down.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// Connections tried before a neighbour is given up: behind a name stand several pods, and nothing
-/// was sent yet.
+/// Maximum number of connection attempts. A retry may reach another pod of the Service, and is safe because nothing was
+/// sent yet.
 const CONNECTS: u32 = 3;
 
-/// What was asked for.
+/// A parsed HTTP request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) method: String,
     /// The path without its query.
     pub(crate) path: String,
-    /// The query as sent, or nothing.
+    /// The raw query string; empty if there is none.
     pub(crate) query: String,
 }
 
 impl Request {
-    /// The value of `name=value` in the query; values are taken as they are.
+    /// The value of the query parameter `name`, without percent-decoding.
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query
             .split('&')
@@ -44,20 +44,20 @@ impl Request {
     }
 }
 
-/// What is answered: always JSON.
+/// An HTTP response. The body is always JSON.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: String,
 }
 
-/// A peer's connection, read as one request after another.
+/// A client connection from which requests are read in sequence.
 pub(crate) struct Connection<'a> {
     stream: &'a TcpStream,
     reader: BufReader<&'a TcpStream>,
 }
 
-/// One request, and whether its connection may carry another one.
+/// A request, and whether its connection should be kept alive.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Asked {
     pub(crate) request: Request,
@@ -65,7 +65,7 @@ pub(crate) struct Asked {
 }
 
 impl<'a> Connection<'a> {
-    /// A connection that was just accepted.
+    /// Wraps a newly accepted connection.
     pub(crate) fn new(stream: &'a TcpStream) -> Self {
         Self {
             stream,
@@ -73,16 +73,17 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Waits until the peer asks for something; false if it has gone or asks for nothing.
+    /// Waits for the start of the next request. Returns `false` if the peer closed the connection or stayed idle too
+    /// long.
     pub(crate) fn waits(&mut self) -> bool {
         let patient = self.stream.set_read_timeout(Some(IDLE_MAX)).is_ok();
         patient && self.reader.fill_buf().is_ok_and(|bytes| !bytes.is_empty())
     }
 
-    /// Reads one request and gets behind its body.
+    /// Reads one request and discards its body.
     ///
     /// # Errors
-    /// The peer's silence or end, something over a limit, or something that is not HTTP.
+    /// On a timeout, end of stream, an exceeded limit, or invalid HTTP.
     pub(crate) fn read(&mut self) -> io::Result<Asked> {
         self.stream.set_read_timeout(Some(SILENCE_MAX))?;
         self.stream.set_write_timeout(Some(SILENCE_MAX))?;
@@ -100,7 +101,7 @@ impl<'a> Connection<'a> {
     }
 }
 
-/// What a request's head says of its body.
+/// How the request body is framed.
 #[derive(Debug, PartialEq, Eq)]
 enum Body {
     None,
@@ -136,7 +137,9 @@ fn parse_head(head: &mut impl BufRead) -> io::Result<Head> {
         match name.to_ascii_lowercase().as_str() {
             "connection" if value.eq_ignore_ascii_case("close") => keep = false,
             "content-length" => {
-                let length = value.parse().map_err(|_| invalid("not a length"))?;
+                let length = value
+                    .parse()
+                    .map_err(|_| invalid("invalid Content-Length"))?;
                 body = Body::Length(length);
             }
             "transfer-encoding" => body = Body::Chunked,
@@ -149,11 +152,11 @@ fn parse_head(head: &mut impl BufRead) -> io::Result<Head> {
     })
 }
 
-/// The next header; nothing where the head ends.
+/// Reads the next header; `None` at the end of the headers.
 fn header(head: &mut impl BufRead) -> io::Result<Option<(String, String)>> {
     let mut line = String::new();
     if head.read_line(&mut line)? == 0 {
-        let why = "the head has no end";
+        let why = "the headers are truncated or too large";
         return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
     }
     let line = line.trim_end();
@@ -164,29 +167,29 @@ fn header(head: &mut impl BufRead) -> io::Result<Option<(String, String)>> {
     Ok(Some((name.to_owned(), value.trim().to_owned())))
 }
 
-/// Gets behind a body that comes in pieces.
+/// Discards a chunked body.
 fn skip_chunks(body: &mut impl BufRead) -> io::Result<()> {
     loop {
         let mut line = String::new();
         body.read_line(&mut line)?;
         let size = line.split(';').next().unwrap_or("").trim();
-        let size = u64::from_str_radix(size, 16).map_err(|_| invalid("not a chunk"))?;
+        let size = u64::from_str_radix(size, 16).map_err(|_| invalid("invalid chunk size"))?;
         if size == 0 {
             while header(body)?.is_some() {}
             return Ok(());
         }
-        // The chunk, and the end of its line.
+        // Skip the chunk and its trailing CRLF.
         let skipped = io::copy(&mut body.take(size.saturating_add(2)), &mut io::sink())?;
         if skipped != size.saturating_add(2) {
-            return Err(invalid("the body is too large, or has no end"));
+            return Err(invalid("the body is truncated or too large"));
         }
     }
 }
 
-/// Writes an answer, and says whether the connection ends with it.
+/// Writes a response, with `Connection: close` unless `keep` is set.
 ///
 /// # Errors
-/// The peer went away.
+/// If the peer has disconnected.
 pub(crate) fn write_response(
     mut stream: &TcpStream,
     response: &Response,
@@ -210,10 +213,10 @@ pub(crate) fn write_response(
     stream.write_all(text.as_bytes())
 }
 
-/// Asks a neighbour and returns its answer's status and body.
+/// Sends a request to another service and returns the status and body.
 ///
 /// # Errors
-/// The neighbour can't be reached, stays silent, or does not speak HTTP.
+/// If the service is unreachable, times out, or does not respond with HTTP.
 pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Response> {
     let unknown = || io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     let resolved = address.to_socket_addrs()?.next().ok_or_else(unknown)?;
@@ -232,7 +235,7 @@ pub(crate) fn call(address: &str, method: &str, target: &str) -> io::Result<Resp
         .nth(1)
         .and_then(|code| code.parse().ok());
     let Some(status) = status else {
-        return Err(invalid("not an HTTP answer"));
+        return Err(invalid("not an HTTP response"));
     };
     while header(&mut answer)?.is_some() {}
     let mut body = String::new();

@@ -1,4 +1,4 @@
-//! Writing JSON: objects of strings and of values that are JSON already. Never reads any.
+//! A minimal JSON writer for objects of strings and pre-encoded values. It cannot parse JSON.
 
 use std::fmt::Write as _;
 
@@ -9,13 +9,13 @@ pub(crate) struct Object {
 }
 
 impl Object {
-    /// Adds a text.
+    /// Adds a string field.
     pub(crate) fn text(self, name: &str, value: &str) -> Self {
         let value = quoted(value);
         self.raw(name, &value)
     }
 
-    /// Adds something that is JSON already: a number, or a neighbour's answer.
+    /// Adds a field whose value is already JSON, such as a number or another service's response.
     pub(crate) fn raw(mut self, name: &str, value: &str) -> Self {
         if !self.fields.is_empty() {
             self.fields.push(',');
@@ -26,13 +26,13 @@ impl Object {
         self
     }
 
-    /// The object as text.
+    /// Returns the encoded object.
     pub(crate) fn done(self) -> String {
         format!("{{{}}}", self.fields)
     }
 }
 
-/// An array of texts.
+/// Encodes an array of strings.
 pub(crate) fn array<'a>(items: impl IntoIterator<Item = &'a str>) -> String {
     let items: Vec<String> = items.into_iter().map(quoted).collect();
     format!("[{}]", items.join(","))

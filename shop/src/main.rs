@@ -1,6 +1,8 @@
-//! `shop SERVICE`: the five services of the demo shop in one static binary. Each is a small JSON
-//! server that calls its neighbours by the addresses it was given. Not part of Skiff: it is what
-//! Skiff runs, and it behaves as a good tenant should (probes, SIGTERM, one log line per request).
+//! `shop SERVICE`: the five services of the demo shop in one static binary. Each is a small JSON server that calls the
+//! others at configured addresses.
+//!
+//! It is not part of Skiff but a well-behaved sample workload: it has probes, handles SIGTERM and logs one line per
+//! request.
 
 mod config;
 mod http;
@@ -31,10 +33,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Serves until SIGTERM or SIGINT, then finishes what is under way.
+/// Serves until SIGTERM or SIGINT, then finishes the in-flight requests.
 ///
-/// A container's first process gets no default signal handling from the kernel: without a handler
-/// SIGTERM would be ignored and every stop would take the whole grace period.
+/// PID 1 of a container has no default signal handlers. Without a handler, SIGTERM would be ignored and every stop
+/// would take the whole grace period.
 fn run(config: Config) -> std::io::Result<()> {
     let mut signals = Signals::new([SIGTERM, SIGINT])?;
     let server = server::start(config)?;

@@ -1,4 +1,4 @@
-//! Accepting connections, each with a thread of its own, the probes, and the end without haste.
+//! The HTTP server: one thread per connection, the probe endpoints, and graceful shutdown.
 
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -11,16 +11,16 @@ use crate::config::Config;
 use crate::http::{self, Asked, Connection, Request, Response};
 use crate::service::{Service, failure};
 
-/// Connections at the same time; each has a thread, and later ones wait in the backlog.
+/// Maximum number of concurrent connections. Each has a thread; further ones wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 256;
-/// Of a connection's thread: requests are small, and none recurses.
+/// Stack size of a connection thread. It can be small because no handler recurses.
 const STACK_BYTES: usize = 256 << 10;
-/// After SIGTERM it goes on serving until nobody has asked for anything for so long: whoever still
-/// sends has not heard yet that this pod leaves.
+/// After SIGTERM, keep serving until no request has arrived for this long. Clients may not know yet that the pod is
+/// terminating.
 const QUIET: Duration = Duration::from_secs(1);
-/// But not longer than this, well below the grace that the manifests give.
+/// Maximum duration of the graceful shutdown, well below the manifests' grace period.
 const FINISH_MAX: Duration = Duration::from_secs(5);
-/// The exit code of `/crash`, to be found again in the container's status.
+/// Exit code of `/crash`, recognizable in the container's status.
 const CRASH_CODE: i32 = 3;
 
 /// A running service.
@@ -33,20 +33,20 @@ pub(crate) struct Server {
     changed: Condvar,
 }
 
-/// What goes on at this moment.
+/// The server's current activity.
 #[derive(Clone, Copy)]
 struct Load {
     connections: usize,
-    /// Requests that are being answered.
+    /// Number of requests in flight.
     busy: usize,
-    /// When the last request came.
+    /// When the last request arrived.
     last: Instant,
 }
 
 /// Binds the address and starts serving.
 ///
 /// # Errors
-/// The address can't be bound, or the thread can't be had.
+/// If the address cannot be bound or the accept thread cannot be started.
 pub(crate) fn start(config: Config) -> io::Result<Arc<Server>> {
     let listener = TcpListener::bind(config.listen)?;
     let started = Instant::now();
@@ -85,7 +85,7 @@ fn accept(server: &Arc<Server>, listener: &TcpListener) {
             serving.change(|load| load.connections -= 1);
         });
         if let Err(err) = spawned {
-            server.log(&format!("no thread for a connection: {err}"));
+            server.log(&format!("cannot start a connection thread: {err}"));
             server.change(|load| load.connections -= 1);
         }
     }
@@ -95,12 +95,12 @@ impl Server {
     /// Writes one line to the container's log.
     pub(crate) fn log(&self, line: &str) {
         let Config { role, version, .. } = self.service.config();
-        // Nobody can be told that the log itself is gone.
+        // A failed write to the log cannot be reported anywhere.
         writeln!(io::stdout().lock(), "{} {version}: {line}", role.name()).unwrap_or_default();
     }
 
-    /// Turns not ready, goes on serving until nobody asks for anything more, within a bound, and
-    /// ends each connection with its next answer.
+    /// Shuts down gracefully: fails the readiness probe and serves until requests stop or `FINISH_MAX` passes. Each
+    /// connection is closed after its next response.
     pub(crate) fn finish(&self) {
         self.stopping.store(true, Ordering::SeqCst);
         let began = Instant::now();
@@ -118,7 +118,7 @@ impl Server {
         self.log(&format!("finished, {} requests cut off", load.busy));
     }
 
-    /// Waits for room for one more connection.
+    /// Waits for a free connection slot and takes it.
     fn admit(&self) {
         let load = self.load.lock().unwrap_or_else(PoisonError::into_inner);
         let full = |load: &mut Load| load.connections >= CONNECTIONS_MAX;
@@ -126,9 +126,9 @@ impl Server {
         waited.unwrap_or_else(PoisonError::into_inner).connections += 1;
     }
 
-    /// Answers the requests of a connection, one after another.
+    /// Serves the requests of one connection in sequence.
     fn serve(&self, stream: &TcpStream) {
-        // An answer is one write; there is nothing to wait for.
+        // Each response is a single write, so Nagle's algorithm would only add delay.
         stream.set_nodelay(true).unwrap_or_default();
         let mut connection = Connection::new(stream);
         while connection.waits() {
@@ -144,7 +144,7 @@ impl Server {
         }
     }
 
-    /// Answers one request; whether the connection may carry another one.
+    /// Serves one request. Returns whether to keep the connection open.
     fn serve_one(&self, stream: &TcpStream, connection: &mut Connection<'_>) -> bool {
         let began = Instant::now();
         let Asked { request, keep } = match connection.read() {
@@ -158,13 +158,15 @@ impl Server {
         let keep = keep && !self.stopping.load(Ordering::SeqCst);
         let micros = began.elapsed().as_micros();
         let Request { method, path, .. } = &request;
-        // Probes come every second or so and would bury everything else.
+        // Do not log successful probes; they arrive about once a second and would flood the log.
         if !matches!(&**path, "/healthz" | "/readyz") || response.status != 200 {
             self.log(&format!("{method} {path} {} {micros}us", response.status));
         }
         let written = http::write_response(stream, &response, keep);
         if let Err(err) = &written {
-            self.log(&format!("{method} {path}: answer: {err}"));
+            self.log(&format!(
+                "{method} {path}: cannot write the response: {err}"
+            ));
         }
         if path == "/crash" && method == "POST" {
             std::process::exit(CRASH_CODE);

@@ -1,4 +1,4 @@
-//! What each of the five services answers. Knows nothing of sockets but for calls to neighbours.
+//! The request handlers of the five services. They use sockets only to call each other.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,12 +8,12 @@ use crate::http::{self, Request, Response};
 use crate::json::{self, Object};
 
 const CUSTOMERS: [&str; 3] = ["ann", "bob", "eve"];
-/// Items in one cart, and orders remembered; memory is bounded, and the oldest order goes first.
+/// Maximum number of carts, items per cart and stored orders, to limit memory. The oldest order is dropped first.
 const KEPT_MAX: usize = 100;
-/// Every item costs the same; the shop is about plumbing.
+/// The price of every item; the demo is about infrastructure, not pricing.
 const PRICE_CENTS: usize = 250;
 
-/// One service's state: whatever it forgets when its container dies.
+/// One service's in-memory state, which is lost when its container exits.
 pub(crate) struct Service {
     config: Config,
     carts: Mutex<BTreeMap<String, Vec<String>>>,
@@ -21,7 +21,7 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// A service with nothing in it yet.
+    /// Creates a service with no carts or orders.
     pub(crate) fn new(config: Config) -> Self {
         Self {
             config,
@@ -30,12 +30,12 @@ impl Service {
         }
     }
 
-    /// What it was started with.
+    /// The service's configuration.
     pub(crate) fn config(&self) -> &Config {
         &self.config
     }
 
-    /// Answers everything but the probes.
+    /// Handles every request except the probes and `/crash`.
     pub(crate) fn answer(&self, request: &Request) -> Response {
         let parts: Vec<&str> = request
             .path
@@ -69,7 +69,7 @@ impl Service {
         }
     }
 
-    /// The start of each answer: who gives it.
+    /// Starts a response with the fields that identify this service, version and instance.
     fn signed(&self) -> Object {
         Object::default()
             .text("service", self.config.role.name())
@@ -79,7 +79,7 @@ impl Service {
 
     fn user(&self, name: &str) -> Response {
         if !CUSTOMERS.contains(&name) {
-            return failure(404, &format!("{name} is no customer"));
+            return failure(404, &format!("{name} is not a customer"));
         }
         ok(self.signed().text("user", name).done())
     }
@@ -97,7 +97,7 @@ impl Service {
 
     fn fill(&self, user: &str, item: Option<&str>) -> Response {
         let Some(item) = item else {
-            return failure(404, "which ?item= is to go into the cart?");
+            return failure(404, "missing query parameter ?item=");
         };
         {
             let mut carts = locked(&self.carts);
@@ -118,7 +118,7 @@ impl Service {
 
     fn pay(&self, user: &str, cents: Option<&str>) -> Response {
         let Some(cents) = cents.and_then(|text| text.parse::<u64>().ok()) else {
-            return failure(404, "how many ?cents= are to be paid?");
+            return failure(404, "missing or invalid query parameter ?cents=");
         };
         let receipt = self
             .signed()
@@ -130,7 +130,7 @@ impl Service {
         }
     }
 
-    /// Asks the customer's name, the cart and the payment in turn; the first "no" is the answer.
+    /// Places an order by calling the user, cart and payment services in turn. The first failure becomes the response.
     fn order(&self, user: &str) -> Response {
         let order = self
             .ask(Role::User, "GET", &format!("/users/{user}"))
@@ -161,13 +161,13 @@ impl Service {
         }
     }
 
-    /// A neighbour's good answer, or what to tell our own caller instead.
+    /// Calls another service. Returns the body on success, or the error response for our own client.
     fn ask(&self, role: Role, method: &str, target: &str) -> Result<String, Response> {
         let name = role.name();
         let Some(address) = self.config.neighbours.get(&role) else {
             return Err(failure(
                 502,
-                &format!("nobody said where {name} is (--{name} H:P)"),
+                &format!("no address is configured for {name} (--{name} H:P)"),
             ));
         };
         match http::call(address, method, target) {
@@ -177,7 +177,7 @@ impl Service {
         }
     }
 
-    /// Every neighbour's version, or why it has none.
+    /// The front page: each configured service's version, or the error from calling it.
     fn front(&self) -> String {
         self.config
             .neighbours
@@ -193,7 +193,7 @@ impl Service {
     }
 }
 
-/// A number from a neighbour's flat answer.
+/// Extracts a numeric field from another service's flat JSON response.
 fn number(json: &str, name: &str) -> Option<u64> {
     let (_, rest) = json.split_once(&format!("\"{name}\":"))?;
     rest.split(|c: char| !c.is_ascii_digit())
@@ -206,7 +206,7 @@ fn ok(body: String) -> Response {
     Response { status: 200, body }
 }
 
-/// A "no" with its reason.
+/// An error response with a reason.
 pub(crate) fn failure(status: u16, why: &str) -> Response {
     Response {
         status,
@@ -214,7 +214,8 @@ pub(crate) fn failure(status: u16, why: &str) -> Response {
     }
 }
 
-/// A request that panicked left whole values behind: each critical section does one change.
+/// Locks a mutex and ignores poisoning. Each critical section makes a single change, so a panic cannot leave partial
+/// state.
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -244,7 +245,7 @@ mod tests {
     fn each_service_answers_its_own_paths_only() {
         let cases = [
             ("user", "GET /users/ann", 200, r#""user":"ann""#),
-            ("user", "GET /users/joe", 404, "joe is no customer"),
+            ("user", "GET /users/joe", 404, "joe is not a customer"),
             ("user", "GET /cart/ann", 404, "user has no /cart/ann"),
             ("cart", "GET /cart/ann", 200, r#""items":[],"cents":0"#),
             (
@@ -260,7 +261,7 @@ mod tests {
                 "order",
                 "POST /orders/ann",
                 502,
-                "nobody said where user is",
+                "no address is configured for user",
             ),
             (
                 "order --user 127.0.0.1:1",

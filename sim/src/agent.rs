@@ -1,5 +1,5 @@
-//! An agent: the real plan, the real report and the real blueprints over the simulated runtime. What
-//! waits for servers or containers elsewhere happens here in steps, at times that chance decides.
+//! A simulated agent: the real reconcile logic, status reports and container configs on top of the simulated runtime.
+//! Where the real agent awaits servers or containers, this one proceeds in steps at random times.
 
 mod fence;
 mod keeper;
@@ -35,62 +35,62 @@ use keeper::Keeper;
 use statuses::Statuses;
 use work::Flight;
 
-/// The harm of a lost wake-up lasts no longer than this.
+/// Interval of periodic passes, which limits the delay after a lost wake-up.
 const RESYNC: Duration = Duration::from_secs(10);
-/// Wake-ups that come closer together are taken as one.
+/// Minimum time between passes. Wake-ups within it are merged.
 const PASS_GAP: Duration = Duration::from_millis(50);
-/// Agents show themselves this often.
+/// Heartbeat interval.
 const BEAT: Duration = Duration::from_secs(1);
-/// How long an agent waits for an answer.
+/// Timeout of a request to a server.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// The wait after servers did not answer.
+/// Retry delay after a failed request.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The name of a node.
+/// The name of the node with this index.
 pub(crate) fn name(index: usize) -> String {
     format!("node-{}", index + 1)
 }
 
-/// A node with an agent on it, running or not.
+/// A simulated node, whose agent process may or may not be running.
 pub struct Agent {
     pub(crate) index: usize,
     pub(crate) name: String,
-    /// Survives the agent, as an engine does.
+    /// The container runtime. Like Docker, it outlives the agent process.
     runtime: Arc<SimRuntime>,
     /// The runtime's clock.
     clock: Arc<AtomicI64>,
     facts: Facts,
     watchdog: Watchdog,
     life: u64,
-    /// Whether the machine is on.
+    /// Whether the machine is powered on.
     pub(crate) is_on: bool,
     brain: Option<Box<Brain>>,
 }
 
-/// The process.
+/// The in-memory state of a running agent process.
 struct Brain {
     pods: Pods,
     synced: bool,
     failures: Failures,
     statuses: Statuses,
     flights: BTreeMap<Arc<str>, Flight>,
-    /// Pods whose deletion was confirmed; the watch will say so too.
+    /// Pods whose deletion succeeded but that the watch has not removed yet.
     confirmed: BTreeSet<Arc<str>>,
-    /// When the next pass is planned.
+    /// When the next pass is scheduled.
     pass_at: Option<Time>,
     last_pass: Time,
-    /// The server that it writes to.
+    /// The server that writes are sent to.
     server: usize,
-    /// Answers that it waits for.
+    /// Requests that are waiting for a response, by id.
     asked: BTreeMap<u64, Asked>,
     leases: Leases,
-    /// It has said farewell, and only waits for the answer.
+    /// Set after the shutdown notice was sent. The agent then only waits for the response.
     is_ending: bool,
     keeper: Keeper,
     follow: Follow,
 }
 
-/// What an answer will be about.
+/// The purpose of a pending request.
 #[derive(Clone, Debug)]
 enum Asked {
     Status(Arc<str>),
@@ -109,17 +109,17 @@ impl std::fmt::Debug for Agent {
 }
 
 impl Agent {
-    /// Whether the process is there.
+    /// Whether the agent process is running.
     pub(crate) const fn is_up(&self) -> bool {
         self.brain.is_some()
     }
 
-    /// Whether this is its life.
+    /// Whether `life` is the current incarnation of the process, so that events for earlier ones can be ignored.
     pub(crate) const fn is_life(&self, life: u64) -> bool {
         self.life == life
     }
 
-    /// What runs on the node, as the runtime lists it.
+    /// The pods on the node, as observed by the runtime.
     pub(crate) fn sights(&self) -> Sights {
         now(self.runtime.list())
             .and_then(Result::ok)
@@ -127,7 +127,7 @@ impl Agent {
             .unwrap_or_default()
     }
 
-    /// Does what is due.
+    /// Runs a scheduled task.
     pub(crate) fn run(&mut self, context: &mut Context, task: Task) {
         self.set_clock(context);
         let is_ending = self.is_ending();
@@ -150,7 +150,7 @@ impl Agent {
         }
     }
 
-    /// Something arrives.
+    /// Handles a message from the network.
     pub(crate) fn receive(&mut self, context: &mut Context, message: Message) {
         self.set_clock(context);
         let Some(mut turn) = self.turn() else {
@@ -186,7 +186,7 @@ impl Agent {
         }
     }
 
-    /// A connection turns out to be broken.
+    /// Handles the failure of the connection for a watch or request.
     pub(crate) fn broken(&mut self, context: &mut Context, id: u64) {
         let Some(mut turn) = self.turn() else {
             return;
@@ -202,13 +202,13 @@ impl Agent {
         }
     }
 
-    /// What it follows.
+    /// The agent's watches.
     pub(crate) fn follows(&self) -> impl Iterator<Item = &Follow> {
         let brain = self.brain.iter();
         brain.flat_map(|brain| [&brain.follow, &brain.keeper.follow])
     }
 
-    /// When everything is quiet: it must have seen everything up to `revision` by now.
+    /// Checks, once the cluster is quiet, that the agent's watches have delivered everything up to `revision`.
     pub(crate) fn must_have_seen(&self, context: &mut Context, revision: skiff_api::Revision) {
         if let Some(brain) = &self.brain {
             brain.follow.must_have_seen(context, revision);
@@ -233,7 +233,7 @@ impl Agent {
     }
 }
 
-/// One step of the process, with what it may know of its machine.
+/// The agent process and its machine, borrowed for one simulation step.
 struct Turn<'a> {
     index: usize,
     life: u64,
@@ -257,7 +257,7 @@ impl Turn<'_> {
         context.now.wall(0)
     }
 
-    /// Looks, plans, sets off the work and reports, as the agent's own loop does.
+    /// One pass of the agent's loop: lists containers, reconciles, starts the resulting work and reports statuses.
     fn pass(&mut self, context: &mut Context) {
         if self.brain.pass_at.is_none_or(|at| at > context.now) {
             return;
@@ -287,7 +287,7 @@ impl Turn<'_> {
         self.pass_in(context, next.max(PASS_GAP));
     }
 
-    /// Plans, and sets off the work for every pod that has none under way.
+    /// Reconciles all pods and starts the actions of those with no work in progress. Returns the next wake-up time.
     fn work(&mut self, context: &mut Context, sights: &Sights) -> Option<Millis> {
         let plans = plan(&plan::World {
             desired: &self.brain.pods,
@@ -362,7 +362,7 @@ impl Turn<'_> {
         confirmed.retain(|uid| pods.contains_key(uid));
     }
 
-    /// Learns what the servers want of this node.
+    /// Applies an event from the watch on this node's pods.
     fn learn(&mut self, context: &mut Context, news: Option<News>) {
         match news {
             None => return,
@@ -391,7 +391,7 @@ impl Turn<'_> {
         self.pass_in(context, PASS_GAP);
     }
 
-    /// A pod as the agent reads it, if it is bound to this node.
+    /// Parses a pod into the agent's form, if it is bound to this node.
     fn mine(&self, pod: &Object) -> Option<(Arc<str>, Arc<DesiredPod>)> {
         let bound = pod.pod()?.node.as_deref() == Some(self.name);
         let wire = skiff_api::typed(&pod.to_value()).ok().filter(|_| bound)?;
@@ -399,7 +399,7 @@ impl Turn<'_> {
         Some((Arc::clone(&pod.pod.uid), Arc::new(pod)))
     }
 
-    /// Takes an answer of the servers, or that there will be none.
+    /// Handles the response to a request, or its failure.
     fn answered(&mut self, context: &mut Context, id: u64, answer: Result<(), Refusal>) {
         let Some(asked) = self.brain.asked.remove(&id) else {
             return;
@@ -438,7 +438,7 @@ impl Turn<'_> {
         context.after(PATIENCE, event);
     }
 
-    /// Plans the next pass, not too soon after the last one.
+    /// Schedules the next pass, at least `PASS_GAP` after the last one.
     fn pass_in(&mut self, context: &mut Context, delay: Duration) {
         let at = (context.now + delay).max(self.brain.last_pass + PASS_GAP);
         if self.brain.pass_at.is_none_or(|planned| at < planned) {
@@ -448,7 +448,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Shows every server that the node is alive.
+    /// Sends a heartbeat to every server and schedules the next one.
     fn beat(&self, context: &mut Context) {
         let sent = self.watchdog.clock(context);
         for server in 0..context.options.servers {
@@ -462,7 +462,7 @@ impl Turn<'_> {
     }
 }
 
-/// The result of a future that has nothing to wait for, as all of the simulated runtime's have.
+/// Polls a future once. The simulated runtime's futures are always immediately ready.
 fn now<T>(future: impl Future<Output = T>) -> Option<T> {
     let mut context = std::task::Context::from_waker(Waker::noop());
     match pin!(future).poll(&mut context) {
@@ -471,12 +471,12 @@ fn now<T>(future: impl Future<Output = T>) -> Option<T> {
     }
 }
 
-/// What is followed for the node's own object.
+/// The watch filter for the node's own Node object.
 fn own_object(name: &str) -> Interest {
     Interest::Object(Key::cluster(Kind::Node, name))
 }
 
-/// Somewhat less than a second, so that agents do not all act at the same time.
+/// A random delay below one second, so that agents do not all act at the same time.
 fn stagger(context: &mut Context) -> Duration {
     millis(context.rng.between(1, 900))
 }

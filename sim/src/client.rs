@@ -1,5 +1,5 @@
-//! A client: one operation at a time on a handful of keys, each written down as it was asked for and
-//! answered; a change of a Deployment now and then; and a watch.
+//! A simulated client. It runs one operation at a time on a few keys and records each request and response in the
+//! history. It also changes a Deployment occasionally and keeps a watch open.
 
 use std::collections::BTreeMap;
 
@@ -15,21 +15,21 @@ use crate::options::Workload;
 use crate::time::millis;
 use crate::workload::{self, stack};
 
-/// A client waits so many milliseconds for an answer.
+/// Request timeout in milliseconds.
 const PATIENCE_MILLIS: u64 = 6000;
 
-/// A client.
+/// A simulated API client.
 #[derive(Debug)]
 pub struct Client {
     index: usize,
     server: usize,
     waiting: Option<Waiting>,
-    /// What it knows of keys: a value, and the revision of the object then.
+    /// The last seen value and revision of each key.
     known: BTreeMap<String, (u64, u64)>,
     written: u64,
-    /// What it has to do before it does as it likes, the last one first.
+    /// Calls that must succeed before random operations start. A stack: the last one runs first.
     duties: Vec<Call>,
-    /// Its duties once the faults are over.
+    /// Calls to make once the faults have ended.
     ending: Vec<Call>,
     pub(crate) follow: Follow,
 }
@@ -37,14 +37,14 @@ pub struct Client {
 #[derive(Debug)]
 struct Waiting {
     id: u64,
-    /// Its place in the history, if it is one of those that are judged.
+    /// Index of the operation in the history, if it is checked for linearizability.
     operation: Option<usize>,
-    /// What is to be asked for again until it succeeds.
+    /// The call, if it must be retried until it succeeds.
     again: Option<Call>,
 }
 
 impl Client {
-    /// A client that knows nothing.
+    /// Creates a client that has not seen any key yet.
     pub(crate) fn new(context: &mut Context, index: usize) -> Self {
         let server = context.rng.index(context.options.servers);
         let interest = match index % 4 {
@@ -70,12 +70,12 @@ impl Client {
         }
     }
 
-    /// Whether it has done what it has to do first, and waits for nothing.
+    /// Whether all required calls have succeeded and no request is pending.
     pub(crate) const fn is_done(&self) -> bool {
         self.waiting.is_none() && self.duties.is_empty() && self.ending.is_empty()
     }
 
-    /// Goes on.
+    /// Runs a scheduled task.
     pub(crate) fn turn(&mut self, context: &mut Context, turn: Turn) {
         match turn {
             Turn::Next if self.waiting.is_none() => self.next(context),
@@ -93,7 +93,7 @@ impl Client {
         }
     }
 
-    /// Something arrives.
+    /// Handles a message from the network.
     pub(crate) fn receive(&mut self, context: &mut Context, message: Message) {
         let message = match follow::of_watch(message) {
             Ok((id, item)) => {
@@ -118,7 +118,7 @@ impl Client {
         }
     }
 
-    /// A connection turns out to be broken.
+    /// Handles the failure of the connection for a watch or request.
     pub(crate) fn broken(&mut self, context: &mut Context, id: u64) {
         if self.follow.id() == Some(id) {
             let news = self.follow.lost(context);

@@ -1,5 +1,5 @@
-//! What everybody in a simulation shares: time, chance, the network, the events to come, the
-//! witness and the trace.
+//! State shared by all simulated components: time, randomness, the network, the event queue, the invariant checker and
+//! the trace.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,32 +16,32 @@ use crate::rng::Rng;
 use crate::time::{Time, millis};
 use crate::trace::Trace;
 
-/// The shared part of a simulation.
+/// The shared state of a simulation.
 #[derive(Debug)]
 pub struct Context {
-    /// The time.
+    /// The current virtual time.
     pub(crate) now: Time,
-    /// All chance but that of the network.
+    /// The source of all randomness except the network's.
     pub(crate) rng: Rng,
-    /// What is going to happen.
+    /// The queue of future events.
     pub(crate) events: Events,
-    /// The links.
+    /// The simulated network.
     pub(crate) network: Network,
-    /// What happened, for people.
+    /// The human-readable log of the run.
     pub(crate) trace: Trace,
-    /// What happened, for the invariants.
+    /// The invariant checker, which is told about everything that happens.
     pub(crate) witness: Witness,
-    /// What was asked for.
+    /// The options of this run.
     pub(crate) options: Options,
-    /// Watches whose connection is broken: nothing more comes on them.
+    /// Ids of watches and requests whose connection is broken. Nothing more is delivered on them.
     broken: BTreeSet<u64>,
     last_id: u64,
-    /// The faults are over and clients do nothing more.
+    /// Set when the faults have ended and clients stop making random requests.
     pub(crate) calm: bool,
 }
 
 impl Context {
-    /// The context of a simulation that begins.
+    /// Creates the context for a new simulation.
     #[must_use]
     pub fn new(options: Options) -> Self {
         let mut rng = Rng::new(options.seed);
@@ -65,22 +65,22 @@ impl Context {
         self.trace.line(self.now, words);
     }
 
-    /// Plans an event.
+    /// Schedules an event after a delay.
     pub(crate) fn after(&mut self, delay: Duration, event: Event) {
         self.events.plan(self.now + delay, event);
     }
 
-    /// Whether this mistake is to be made.
+    /// Whether this deliberate bug is enabled.
     pub(crate) fn makes(&self, mutation: Mutation) -> bool {
         self.options.mutation == Some(mutation)
     }
 
-    /// A state as the leader's loops see it, if this mistake is to be made.
+    /// If this mutation is enabled, returns the distorted state that the leader's loops see.
     pub(crate) fn misreads(&self, mutation: Mutation, state: &State) -> Option<State> {
         self.makes(mutation).then(|| mutation.distort(state))
     }
 
-    /// Sends something off.
+    /// Sends a message over the simulated network.
     pub(crate) fn send(&mut self, from: Peer, to: Peer, message: Message) {
         if self.is_broken(&message) {
             return;
@@ -91,8 +91,7 @@ impl Context {
         }
     }
 
-    /// Whether it belongs to a watch whose connection is broken: what was behind a lost item on it
-    /// never arrives.
+    /// Whether the message belongs to a watch whose connection is broken. Items after a lost one must never arrive.
     pub(crate) fn is_broken(&self, message: &Message) -> bool {
         if let Message::Watch { id, .. } = message {
             self.broken.contains(id)
@@ -101,19 +100,18 @@ impl Context {
         }
     }
 
-    /// Whether the connection of a request or watch is broken, which who waits for it may not have
-    /// noticed.
+    /// Whether the connection of a request or watch is broken, even if its client has not noticed yet.
     pub(crate) fn is_lost(&self, id: Option<u64>) -> bool {
         id.is_some_and(|id| self.broken.contains(&id))
     }
 
-    /// Sees to it that those learn of a lost message who would.
+    /// Schedules a failure notification for the peers that would notice a lost message.
     pub(crate) fn lost(&mut self, noticed: Time, (from, to): (Peer, Peer), message: &Message) {
         let broken = |peer, id| Event::Broken { peer, id };
         match message {
             Message::Raft(_) | Message::Beat(_) | Message::Grant(_) => {}
             Message::Snapshot(parts) => self.fail_snapshot(noticed, (to, from), parts.0.to),
-            // The connection of the snapshot broke before its end: it counts as failed.
+            // The snapshot's connection broke before the acknowledgement, so it counts as failed.
             Message::SnapshotDone { member, .. } => {
                 self.fail_snapshot(noticed, (from, to), *member);
             }
@@ -126,7 +124,7 @@ impl Context {
         }
     }
 
-    /// Tells the sender of a snapshot that it failed: each one must be told of.
+    /// Tells the sender that its snapshot failed. Raft needs an outcome for every snapshot.
     fn fail_snapshot(&mut self, noticed: Time, (from, to): (Peer, Peer), member: u64) {
         let message = Message::SnapshotDone {
             member,
@@ -136,7 +134,7 @@ impl Context {
         self.events.plan(noticed, event);
     }
 
-    /// Breaks the connection of a watch; both ends notice.
+    /// Breaks a watch's connection and notifies both ends.
     pub(crate) fn break_watch(&mut self, noticed: Time, (from, to): (Peer, Peer), id: u64) {
         self.broken.insert(id);
         for peer in [from, to] {
@@ -160,7 +158,7 @@ impl Context {
         self.last_id
     }
 
-    /// Answers a request.
+    /// Sends the response to a request.
     pub(crate) fn answer(
         &mut self,
         from: usize,
@@ -176,7 +174,7 @@ impl Context {
         );
     }
 
-    /// Some milliseconds, by chance.
+    /// A random duration between `low` and `high` milliseconds.
     pub(crate) fn some_millis(&mut self, low: u64, high: u64) -> Duration {
         millis(self.rng.between(low, high))
     }

@@ -1,4 +1,4 @@
-//! What is going to happen, in order of time; at the same time, in order of planning.
+//! The event queue, ordered by time and then by scheduling order.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -6,118 +6,118 @@ use std::collections::BinaryHeap;
 use crate::message::{Message, Peer};
 use crate::time::Time;
 
-/// Something that happens at a point in time.
+/// Something that happens at a point in virtual time.
 #[derive(Debug)]
 pub enum Event {
     /// A message arrives.
     Deliver {
-        /// From whom.
+        /// The sender.
         from: Peer,
-        /// At whom.
+        /// The receiver.
         to: Peer,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// A server's thread has something to do. Void if the server has died meanwhile.
+    /// One of a server's threads runs. Ignored if the server has died since it was scheduled.
     Server {
-        /// Which.
+        /// Index of the server.
         server: usize,
-        /// In which of its lives.
+        /// The incarnation of the server process that scheduled the event.
         life: u64,
-        /// What.
+        /// The thread to run.
         part: Part,
     },
-    /// A dead server is started.
+    /// A stopped server is started.
     StartServer(usize),
-    /// An agent has something to do. Void if the agent has died meanwhile.
+    /// An agent runs a task. Ignored if the agent has died since it was scheduled.
     Agent {
-        /// Which.
+        /// Index of the agent.
         agent: usize,
-        /// In which of its lives.
+        /// The incarnation of the agent process that scheduled the event.
         life: u64,
-        /// What.
+        /// The task to run.
         task: Task,
     },
-    /// A dead agent is started.
+    /// A stopped agent is started.
     StartAgent(usize),
-    /// A node's watchdog looks at the clock.
+    /// A node's watchdog checks for expired leases.
     Watchdog(usize),
-    /// A client goes on.
+    /// A client runs a task.
     Client {
-        /// Which.
+        /// Index of the client.
         client: usize,
-        /// Why.
+        /// The task to run.
         turn: Turn,
     },
-    /// A connection turns out to be broken.
+    /// A peer notices that a connection is broken.
     Broken {
-        /// Who notices.
+        /// The peer that notices.
         peer: Peer,
-        /// What was on it: a request or a watch.
+        /// Id of the request or watch on the connection.
         id: u64,
     },
-    /// A fault begins or ends, by its place in the plan.
+    /// A fault begins or ends. Holds its index in the fault schedule.
     Fault(usize),
-    /// The operator goes on.
+    /// The simulated administrator takes its next step.
     Operator,
-    /// Somebody looks whether the cluster has healed.
+    /// Check whether the cluster has healed.
     Look,
 }
 
-/// The threads of a server.
+/// The simulated threads of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// Raft's clock.
+    /// Raft's timer.
     Tick,
-    /// The thread that owns raft.
+    /// The thread that owns Raft.
     Driver,
     /// The thread that owns the log.
     Writer,
     /// The thread that owns the state.
     Applier,
-    /// The thread that takes checkpoints.
+    /// The thread that writes checkpoints.
     Keeper,
-    /// The thread that prepares segments.
+    /// The thread that preallocates log segments.
     Preparer,
-    /// The leader's loops.
+    /// The leader's controllers and scheduler.
     Loops,
-    /// The loop that looks at heartbeats.
+    /// The loop that checks node heartbeats.
     Health,
-    /// The task that notices when the server was stopped.
+    /// The task that detects that the server process was paused.
     Attention,
-    /// Watches say how far they are.
+    /// The timer that sends watch bookmarks.
     Bookmarks,
 }
 
-/// What an agent has to do.
+/// A task of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// To look, plan and report.
+    /// List containers, reconcile and report statuses.
     Pass,
-    /// To hear from the engine that a container has ended.
+    /// The runtime reports that a container has exited.
     Wake,
-    /// To do the next step for a pod.
+    /// Run the next action for a pod.
     Step(std::sync::Arc<str>),
-    /// To show that it is alive.
+    /// Send a heartbeat.
     Beat,
-    /// To keep its node's object true.
+    /// Sync the node's Node object.
     KeepNode,
-    /// To give up waiting for an answer.
+    /// The request with this id times out.
     TimeOut(u64),
-    /// To try its watches again.
+    /// Restart the watches that were lost.
     Follow,
-    /// To end after its farewell.
+    /// Exit after the shutdown notice.
     End,
 }
 
-/// Why a client goes on.
+/// A task of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Turn {
-    /// It has thought long enough.
+    /// Start the next operation.
     Next,
-    /// It has waited long enough for an answer.
+    /// The request with this id times out.
     TimeOut(u64),
-    /// It tries its watch again.
+    /// Restart the lost watch.
     Follow,
 }
 
@@ -128,7 +128,7 @@ struct Planned {
     event: Event,
 }
 
-/// The events to come.
+/// The queue of future events.
 #[derive(Debug, Default)]
 pub struct Events {
     heap: BinaryHeap<Planned>,
@@ -136,7 +136,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Plans an event.
+    /// Schedules an event.
     pub(crate) fn plan(&mut self, at: Time, event: Event) {
         self.planned += 1;
         self.heap.push(Planned {
@@ -146,14 +146,14 @@ impl Events {
         });
     }
 
-    /// Takes the next one.
+    /// Removes and returns the earliest event.
     pub(crate) fn next(&mut self) -> Option<(Time, Event)> {
         self.heap.pop().map(|next| (next.at, next.event))
     }
 }
 
 impl Ord for Planned {
-    /// The earliest is the greatest: that is what the heap gives first.
+    /// Reversed, so that the max-heap returns the earliest event first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.number).cmp(&(self.at, self.number))
     }

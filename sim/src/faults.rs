@@ -1,5 +1,5 @@
-//! Which faults happen when, to whom, and for how long: a plan drawn from the seed before anything
-//! happens. In the end comes calm.
+//! The fault schedule: which faults hit which component, when and for how long. It is drawn from the seed before the
+//! run starts, and ends with a fault-free period.
 
 use std::time::Duration;
 
@@ -8,68 +8,68 @@ use crate::options::{Fault, Options};
 use crate::rng::Rng;
 use crate::time::{Time, millis};
 
-/// The cluster comes up in peace for so long.
+/// Fault-free time at the start, in which the cluster comes up.
 const PEACE: Duration = Duration::from_secs(4);
-/// Milliseconds between the beginnings of faults.
+/// Range of milliseconds between the starts of two faults.
 const PAUSE: (u64, u64) = (200, 5000);
-/// Milliseconds that a fault lasts.
+/// Range of milliseconds that a fault lasts.
 const LASTS: (u64, u64) = (300, 12_000);
-/// A clock jumps by at most so many milliseconds.
+/// Maximum clock offset in milliseconds.
 const JUMP: u64 = 90_000;
-/// Of a thousand runs, in so many a node stays dead for ever.
+/// Runs per thousand in which one node stays down permanently.
 const DEAD_FOR_EVER_PER_MILLE: u64 = 250;
 
-/// What happens.
+/// The start or end of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Act {
-    /// A server dies, together with its machine.
+    /// A server crashes together with its machine.
     KillServer(usize),
-    /// It starts again.
+    /// A crashed server restarts.
     StartServer(usize),
-    /// A server is stopped.
+    /// A server process is paused.
     Pause(usize),
-    /// It goes on.
+    /// A paused server resumes.
     Resume(usize),
-    /// Links are cut.
+    /// These network links are cut.
     Cut(Vec<(Peer, Peer)>),
-    /// They are good again.
+    /// These network links are restored.
     Mend(Vec<(Peer, Peer)>),
-    /// So many of a thousand messages are lost.
+    /// Sets the message loss rate, per thousand.
     Lose(u64),
-    /// Messages overtake each other, or no longer.
+    /// Turns message reordering on or off.
     Reorder(bool),
-    /// A server's fdatasync takes so many milliseconds.
+    /// Sets the range of milliseconds that a server's fdatasync takes; `None` restores normal speed.
     SlowDisk(usize, Option<(u64, u64)>),
-    /// A server's disk has so many bytes left.
+    /// Sets the free bytes on a server's disk; `None` removes the limit.
     LimitDisk(usize, Option<u64>),
-    /// A server's clock is wrong by so many milliseconds.
+    /// Sets a server's clock offset in milliseconds.
     SetClock(usize, i64),
-    /// Whoever leads hands the leadership over.
+    /// The current leader transfers leadership.
     Transfer,
-    /// A server's machine is lost for ever.
+    /// A server's machine is lost permanently and is replaced.
     Replace(usize),
-    /// An agent dies.
+    /// An agent process crashes.
     KillAgent(usize),
-    /// An agent ends in order.
+    /// An agent shuts down gracefully.
     EndAgent(usize),
-    /// A node dies, with all that runs on it.
+    /// A node loses power, killing all its containers.
     PowerOff(usize),
-    /// An agent starts again, and its machine.
+    /// An agent restarts, booting its machine if necessary.
     StartAgent(usize),
-    /// All faults end, but for one node that may stay dead.
+    /// All faults end, except that the given node stays down.
     Calm(Option<usize>),
 }
 
-/// An act and its time.
+/// A fault action and its time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Planned {
-    /// When.
+    /// When the action happens.
     pub at: Time,
-    /// What.
+    /// The action.
     pub act: Act,
 }
 
-/// Draws the plan of a simulation.
+/// Draws the fault schedule of a simulation.
 #[must_use]
 pub fn plan(options: &Options, rng: &mut Rng) -> Vec<Planned> {
     let end = Time::default() + options.length;
@@ -90,7 +90,7 @@ pub fn plan(options: &Options, rng: &mut Rng) -> Vec<Planned> {
             plan.extend(ends.map(|act| Planned { at: until, act }));
         }
     }
-    // What would end after the calm has ended with it.
+    // Drop later actions, because `Calm` ends all faults anyway.
     plan.retain(|planned| planned.at < end);
     let stays = options.has(Fault::Crash) && options.nodes > 2;
     let stays = stays && rng.per_mille(DEAD_FOR_EVER_PER_MILLE);
@@ -102,7 +102,7 @@ pub fn plan(options: &Options, rng: &mut Rng) -> Vec<Planned> {
     plan
 }
 
-/// How a fault begins, and how it ends.
+/// Draws the actions that start and end a fault of this kind.
 fn draw(kind: Fault, options: &Options, rng: &mut Rng) -> Option<(Act, Option<Act>)> {
     let server = rng.index(options.servers);
     Some(match kind {
@@ -151,16 +151,16 @@ fn draw(kind: Fault, options: &Options, rng: &mut Rng) -> Option<(Act, Option<Ac
     })
 }
 
-/// Links to cut: around one server or node, or between two, both ways or one.
+/// Draws the links to cut: around one server or node, or between two peers, in one or both directions.
 fn partition(options: &Options, rng: &mut Rng) -> Vec<(Peer, Peer)> {
     let mut all: Vec<Peer> = (0..options.servers).map(Peer::Server).collect();
     let server = Peer::Server(rng.index(options.servers));
     let others: Vec<Peer> = match rng.below(4) {
-        // From the other servers only: its clients still reach it.
+        // Cut off from the servers only, so clients still reach it.
         0 | 1 => all.clone(),
-        // From one other server.
+        // Cut off from one server.
         2 => vec![Peer::Server(rng.index(options.servers))],
-        // From everybody.
+        // Cut off from all servers, agents and clients.
         _ => {
             all.extend((0..options.nodes).map(Peer::Agent));
             all.extend((0..crate::world::CLIENTS).map(Peer::Client));

@@ -1,5 +1,5 @@
-//! Following objects as a client does: list, watch, and when the connection breaks, go on at another
-//! server from where it was.
+//! A client's list-and-watch loop. When the connection breaks, it resumes from the last seen revision on another
+//! server.
 
 use skiff_api::{Object, Revision};
 use skiff_engine::Change;
@@ -9,14 +9,14 @@ use crate::context::Context;
 use crate::invariants::watches::{Seen, Shown};
 use crate::message::{Answer, Call, Item, Message, Peer, Refusal};
 
-/// A reader of a watch.
+/// The client side of a list-and-watch.
 #[derive(Debug)]
 pub struct Follow {
     me: Peer,
     interest: Interest,
     server: usize,
     phase: Phase,
-    /// Up to where everything was seen; none before the first list.
+    /// The revision up to which all changes were seen; `None` before the first list.
     last: Option<Revision>,
 }
 
@@ -27,19 +27,19 @@ enum Phase {
     Watching(u64),
 }
 
-/// What a reader learns.
+/// An update from a list-and-watch.
 #[derive(Debug)]
 pub enum News {
-    /// These are all the objects now.
+    /// A list returned this complete set of objects.
     Restarted(Vec<Object>),
-    /// This has changed.
+    /// One object changed.
     Changed(Box<Change>),
-    /// It has to be begun again, after a while.
+    /// The watch ended and must be restarted after a delay.
     Lost,
 }
 
 impl Follow {
-    /// Follows nothing yet; begins at a server.
+    /// Creates an idle watcher that will first connect to `server`.
     pub(crate) const fn new(me: Peer, interest: Interest, server: usize) -> Self {
         Self {
             me,
@@ -50,7 +50,7 @@ impl Follow {
         }
     }
 
-    /// Begins, or begins again, if it is idle.
+    /// Starts the list or resumes the watch, if idle.
     pub(crate) fn begin(&mut self, context: &mut Context) {
         if self.phase != Phase::Idle {
             return;
@@ -67,7 +67,7 @@ impl Follow {
         };
     }
 
-    /// The id of what it waits for or reads.
+    /// Id of the current list or watch request.
     pub(crate) const fn id(&self) -> Option<u64> {
         match self.phase {
             Phase::Idle => None,
@@ -75,7 +75,7 @@ impl Follow {
         }
     }
 
-    /// The id of the list that it waits for.
+    /// Id of the pending list request, if any.
     pub(crate) const fn listing(&self) -> Option<u64> {
         match self.phase {
             Phase::Listing(id) => Some(id),
@@ -83,7 +83,7 @@ impl Follow {
         }
     }
 
-    /// Takes an answer to its own request.
+    /// Handles the response to the list request.
     pub(crate) fn answer(
         &mut self,
         context: &mut Context,
@@ -101,7 +101,7 @@ impl Follow {
         News::Restarted(objects)
     }
 
-    /// Takes what comes on a watch; nothing if it is not for this one.
+    /// Handles an item of a watch. Returns `None` for bookmarks and for items of other watches.
     pub(crate) fn item(&mut self, context: &mut Context, id: u64, item: Item) -> Option<News> {
         if self.phase != Phase::Watching(id) {
             return None;
@@ -127,14 +127,14 @@ impl Follow {
         }
     }
 
-    /// The connection broke: another server next time.
+    /// Handles a broken connection by switching to the next server.
     pub(crate) fn lost(&mut self, context: &Context) -> News {
         self.phase = Phase::Idle;
         self.server = (self.server + 1) % context.options.servers.max(1);
         News::Lost
     }
 
-    /// When everything is quiet: it must have seen everything up to `revision` by now.
+    /// Checks, once the cluster is quiet, that the watch has delivered everything up to `revision`.
     pub(crate) fn must_have_seen(&self, context: &mut Context, revision: Revision) {
         if let (Phase::Watching(_), Some(last)) = (self.phase, self.last) {
             self.show(context, last, Shown::Bookmark(revision));
@@ -152,7 +152,7 @@ impl Follow {
     }
 }
 
-/// The watch that a message belongs to, and what came.
+/// Extracts the watch id and item from a watch message. Returns other messages as the error.
 pub(crate) fn of_watch(message: Message) -> Result<(u64, Item), Message> {
     if let Message::Watch { id, item } = message {
         Ok((id, item))

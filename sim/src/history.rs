@@ -1,62 +1,62 @@
-//! What the clients asked for and what they were told: the only witness of what was promised.
+//! The history of client operations and their responses. It is the only record of what the cluster acknowledged.
 
 use crate::time::Time;
 
-/// What a client does to one key. Every value is written once at most, so a value tells who wrote it.
+/// A client operation on one key. Each value is written at most once, so it identifies its write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Act {
     /// Creates the object with a value.
     Create(u64),
-    /// Sets the value, whatever it was.
+    /// Sets the value unconditionally.
     Put(u64),
-    /// Sets the value, if the object is still as it was when it had the value `from`.
+    /// Compare-and-swap: sets the value if the object is unchanged since it had the value `from`.
     Swap {
         /// The value that the client had read.
         from: u64,
-        /// The value that it writes.
+        /// The new value.
         to: u64,
     },
     /// Deletes the object.
     Delete,
-    /// Reads the value, as fresh as the cluster has it.
+    /// Reads the latest value.
     Read,
 }
 
-/// How it ended, as far as the client knows.
+/// The result of an operation, as far as the client knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It happened; a read found this value, or no object. For a write the revision that it made.
+    /// The operation succeeded.
     Ok {
-        /// What a read found.
+        /// The value that a read found; `None` if the object did not exist.
         found: Option<u64>,
         /// The revision of the object.
         revision: u64,
     },
-    /// It did not happen, and never will.
+    /// The operation did not take effect and never will.
     Failed,
-    /// It may have happened, or may yet happen.
+    /// The operation may have taken effect, or may still do so.
     Unknown,
 }
 
-/// One operation.
+/// One client operation in the history.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// Which client.
+    /// Index of the client.
     pub client: usize,
-    /// Which key.
+    /// The key that was operated on.
     pub key: String,
-    /// What.
+    /// The requested operation.
     pub act: Act,
-    /// When it was asked for.
+    /// When the request was sent.
     pub invoked: Time,
-    /// When the answer came; none if it is still waited for.
+    /// When the response arrived; `None` if there was none.
     pub returned: Option<Time>,
-    /// How it ended.
+    /// The result as the client saw it.
     pub outcome: Outcome,
 }
 
 impl Act {
-    /// The value that it writes.
+    /// The value that this operation writes, if any.
     #[must_use]
     pub const fn writes(self) -> Option<u64> {
         match self {

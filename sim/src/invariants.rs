@@ -1,5 +1,5 @@
-//! What must hold, whatever happens: one file per sentence. They only watch; what they are shown
-//! comes from outside of the servers' own books wherever that is possible.
+//! The invariants that must hold under any faults, one per module. They only observe. Wherever possible their inputs
+//! are independent of the servers' own bookkeeping.
 
 pub mod acknowledged;
 pub mod agreement;
@@ -33,31 +33,31 @@ use placement::Placement;
 use revisions::Revisions;
 use silence::Silence;
 
-/// A sentence that turned out to be wrong.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The sentence.
+    /// The invariant's name.
     pub sentence: &'static str,
-    /// What was seen instead.
+    /// What was observed instead.
     pub details: String,
 }
 
-/// What an invariant says to what it was shown; the text tells what is wrong.
+/// The result of an invariant check. The error describes the violation.
 type Judgement = Result<(), String>;
 
-/// Every change that any server ever applied, by revision: the first is that of revision 1.
+/// Every change that any server has applied, ordered by revision and starting at revision 1.
 #[derive(Debug, Default)]
 pub struct Log(Vec<Change>);
 
 impl Log {
-    /// The change of a revision.
+    /// The change that produced a revision.
     #[must_use]
     pub fn at(&self, revision: Revision) -> Option<&Change> {
         self.0
             .get(usize::try_from(revision.0.checked_sub(1)?).ok()?)
     }
 
-    /// The changes behind one revision and up to another.
+    /// The changes after revision `behind`, up to and including `to`.
     pub fn between(&self, behind: Revision, to: Revision) -> impl Iterator<Item = &Change> {
         let index = |revision: Revision| usize::try_from(revision.0).unwrap_or(usize::MAX);
         let changes = self.0.iter().take(index(to));
@@ -70,7 +70,7 @@ impl Log {
         Revision(self.0.len() as u64)
     }
 
-    /// Adds a change if it is the next one; whether it is.
+    /// Appends a change if it has the next revision, and returns whether it did.
     fn add(&mut self, change: &Change) -> bool {
         let is_next = change.revision == self.latest().next();
         if is_next {
@@ -80,14 +80,14 @@ impl Log {
     }
 }
 
-/// Everything that the invariants know.
+/// Collects observations and checks all invariants against them.
 #[derive(Debug)]
 pub struct Witness {
-    /// What happened.
+    /// All applied changes.
     pub log: Log,
-    /// What there is.
+    /// The current objects, rebuilt from the changes.
     pub objects: Objects,
-    /// What clients did.
+    /// The operations of all clients.
     pub history: Vec<Operation>,
     violation: Option<Violation>,
     agreement: Agreement,
@@ -103,7 +103,7 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// Nothing was seen yet of so many servers.
+    /// Creates a checker for a cluster with this many servers.
     #[must_use]
     pub fn new(servers: usize) -> Self {
         Self {
@@ -124,13 +124,13 @@ impl Witness {
         }
     }
 
-    /// The first sentence that was violated.
+    /// The first violation, if any.
     #[must_use]
     pub const fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// A server has applied changes, which led to a state.
+    /// Records that a server applied `changes`, resulting in `state`.
     pub fn applied(&mut self, now: Time, server: usize, state: &State, changes: &[Change]) {
         for change in changes {
             let grown = self.revisions.applied(server, change);
@@ -138,7 +138,7 @@ impl Witness {
             let is_new = self.log.add(change);
             let agreed = self.agreement.applied(server, change);
             self.judge(agreement::SENTENCE, agreed);
-            // Servers that lag tell old news.
+            // Check each change only once: lagging servers apply it again later.
             if is_new {
                 self.changed(now, state, change);
             }
@@ -147,7 +147,7 @@ impl Witness {
         self.judge(revisions::SENTENCE, stands);
     }
 
-    /// Judges a change that no server has applied before.
+    /// Checks a change that no server has applied before.
     fn changed(&mut self, now: Time, state: &State, change: &Change) {
         self.objects.apply(change);
         let objects = &self.objects;
@@ -166,59 +166,59 @@ impl Witness {
         }
     }
 
-    /// This is what all nodes run at one instant.
+    /// Checks the containers running on all nodes at one instant.
     pub fn nodes_run(&mut self, nodes: &[healed::NodeSeen]) {
         self.judge(fenced::SENTENCE, fenced::check(nodes));
         self.judge(single_writer::SENTENCE, single_writer::check(nodes));
     }
 
-    /// A server has applied everything up to an index of the log.
+    /// Records that a server has applied the log up to `index`.
     pub fn reached(&mut self, server: usize, index: u64, revision: Revision) {
         let agreed = self.agreement.reached(server, index, revision);
         self.judge(agreement::SENTENCE, agreed);
     }
 
-    /// A server has a state that was not made by changes: from a checkpoint or a snapshot.
+    /// Records that a server loaded its state from a checkpoint or snapshot.
     pub fn recovered(&mut self, server: usize, state: &State) {
         self.revisions.recovered(server, state.revision());
         let agreed = self.agreement.recovered(server, state);
         self.judge(agreement::SENTENCE, agreed);
     }
 
-    /// A server believes that it leads.
+    /// Records that a server considers itself the leader in `term`.
     pub fn leads(&mut self, server: usize, term: u64) {
         let alone = self.leaders.leads(server, term);
         self.judge(leaders::SENTENCE, alone);
     }
 
-    /// A server heard a node's heartbeat.
+    /// Records that a server received a node's heartbeat.
     pub fn heard(&mut self, now: Time, node: &str) {
         self.silence.heard(node, now);
     }
 
-    /// A container of a pod runs on a node.
+    /// Records that a pod's container is running on a node.
     pub fn runs(&mut self, node: &str, uid: &str) {
         let placed = self.placement.runs(node, uid);
         self.judge(placement::SENTENCE, placed);
     }
 
-    /// A reader of a watch, who had seen everything up to `last`, was shown something.
+    /// Checks an item that a watch delivered to its reader.
     pub fn watched(&mut self, seen: &watches::Seen<'_>) {
         let whole = watches::check(&self.log, seen);
         self.judge(watches::SENTENCE, whole);
     }
 
-    /// A server stopped by itself.
+    /// Records that a server stopped on its own.
     pub fn died(&mut self, server: usize, why: &str) {
         self.judge(alive::SENTENCE, alive::died(server, why));
     }
 
-    /// The cluster did not heal in time.
+    /// Records that the cluster did not heal in time.
     pub fn not_healed(&mut self, why: String) {
         self.judge(healed::SENTENCE, Err(why));
     }
 
-    /// Judges what can only be judged from the whole history.
+    /// Checks the invariants that need the complete client history.
     pub fn judge_history(&mut self) {
         let kept = acknowledged::check(&self.log, &self.history);
         self.judge(acknowledged::SENTENCE, kept);

@@ -1,17 +1,17 @@
-//! The whole cluster in one thread, in virtual time, from one seed: servers with the real raft, log,
-//! state, watches and loops; agents with the real plans over the simulated runtime; clients; and
-//! everything that can go wrong between them. The same seed does the same on every machine.
+//! Deterministic simulation of a whole cluster, in one thread and in virtual time. Servers use the real Raft, log,
+//! state, watches and controllers. Agents use the real reconcile logic over a simulated runtime. Clients and faults are
+//! added, and the same seed gives the same run on every machine.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`options`], [`faults`], [`mutation`] | what is simulated, what goes wrong, what is done wrong on purpose |
-//! | [`world`], [`event`], [`context`], [`time`], [`rng`] | what happens when |
-//! | [`network`], [`message`] | what goes from whom to whom |
-//! | [`server`], [`agent`], [`client`], [`follow`], [`workload`], [`operator`] | who takes part |
-//! | [`invariants`], [`history`], [`linear`] | what must hold |
-//! | [`trace`] | what people read |
+//! | [`options`], [`faults`], [`mutation`] | run parameters, injected faults, deliberate bugs |
+//! | [`world`], [`event`], [`context`], [`time`], [`rng`] | the event loop, virtual time and randomness |
+//! | [`network`], [`message`] | the simulated network and its messages |
+//! | [`server`], [`agent`], [`client`], [`follow`], [`workload`], [`operator`] | the simulated components |
+//! | [`invariants`], [`history`], [`linear`] | correctness checks |
+//! | [`trace`] | the human-readable log of a run |
 //!
-//! What it leaves out: TLS and HTTP, identities, probes, the data of volumes, and the threads themselves.
+//! Not simulated: TLS, HTTP, authentication, probes, volume data and real threads.
 
 pub mod agent;
 pub mod client;
@@ -45,30 +45,30 @@ pub use options::{Fault, Options, Workload};
 use invariants::alive;
 use world::World;
 
-/// What a simulation came to.
+/// The result of a simulation.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// What was simulated.
+    /// The options of the run.
     pub options: Options,
-    /// The same for every run of the same options.
+    /// Hash of the trace, identical for every run with the same options.
     pub hash: u64,
-    /// How many events there were.
+    /// Number of events processed.
     pub events: u64,
-    /// How many changes of the state.
+    /// Number of changes to the state.
     pub changes: u64,
-    /// How many operations of clients were judged.
+    /// Number of client operations that were checked.
     pub operations: usize,
-    /// How long healing took, if it came to that.
+    /// How long the cluster took to heal, if it did.
     pub healed_after: Option<Duration>,
-    /// The sentence that was violated.
+    /// The violated invariant, if any.
     pub violation: Option<Violation>,
     /// The last lines of the trace.
     pub last: Vec<String>,
-    /// All of them, if that was asked for.
+    /// The whole trace, if it was requested.
     pub trace: Option<String>,
 }
 
-/// Simulates.
+/// Runs one simulation. A panic is reported as a violation.
 #[must_use]
 pub fn simulate(options: &Options) -> Report {
     let mut world = World::new(options);
@@ -94,10 +94,10 @@ pub fn simulate(options: &Options) -> Report {
 fn words(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("without a word")
+    text.unwrap_or("(no message)")
 }
 
-/// For people: one line if all is well, else everything that helps to find out why not.
+/// One summary line on success. On a violation: the end of the trace, the details and the replay command.
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
@@ -124,7 +124,7 @@ impl fmt::Display for Report {
         writeln!(f, "  {details}")?;
         write!(f, "replay: skiff sim {options}")?;
         if let Some(mutation) = options.mutation {
-            write!(f, " (with the mistake {mutation})")?;
+            write!(f, " (with --mistake {mutation})")?;
         }
         Ok(())
     }

@@ -1,44 +1,43 @@
-//! Whether a history of one key is linearizable: whether all operations can be put in one order in
-//! which each took effect between its begin and its end, as if there was only one server.
+//! Linearizability checker for the history of one key: searches for a total order in which each operation takes effect
+//! between its invocation and its response.
 //!
-//! The search of Wing and Gong (1993) with the memory of Lowe (2017): states that were reached
-//! before by other ways are not searched again.
+//! Uses the algorithm of Wing and Gong (1993) with Lowe's memoization (2017), which skips states that were already
+//! visited.
 
 use std::collections::BTreeSet;
 
 use crate::history::{Act, Operation, Outcome};
 use crate::time::Time;
 
-/// Steps of one search. The keys of a simulation need some thousands; one that needs more says so
-/// rather than hang.
+/// Step limit of one search, so that it gives up instead of hanging. A simulation's keys need a few thousand steps.
 const STEPS_MAX: usize = 2_000_000;
 
-/// What a search came to.
+/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is such an order.
+    /// A valid order exists.
     Linearizable,
-    /// There is none; the operation that could be put nowhere in the longest order found.
+    /// No valid order exists.
     Broken {
-        /// Its index in the history given.
+        /// Index in the history of the operation that could not extend the longest order found.
         stuck: usize,
     },
-    /// The search was given up.
+    /// The search reached its step limit.
     Undecided,
 }
 
-/// An operation that may have had an effect.
+/// An operation that may have taken effect.
 struct Step {
-    /// Its index in the history given.
+    /// Index of the operation in the history.
     index: usize,
     act: Act,
     found: Option<u64>,
     invoked: Time,
-    /// When it had surely happened; none if it need not have happened.
+    /// The time by which it had certainly taken effect; `None` if it may never have.
     returned: Option<Time>,
 }
 
-/// Judges the operations on one key; those on others must not be among them.
+/// Checks a history, which must contain operations on one key only.
 #[must_use]
 pub fn check(history: &[Operation]) -> Verdict {
     let mut steps: Vec<Step> = history
@@ -61,7 +60,7 @@ pub fn check(history: &[Operation]) -> Verdict {
 fn step(index: usize, operation: &Operation) -> Option<Step> {
     let (found, returned) = match operation.outcome {
         Outcome::Ok { found, .. } => (found, operation.returned),
-        // Nobody learnt anything of a read without an answer.
+        // A read without a response constrains nothing.
         Outcome::Unknown if operation.act == Act::Read => return None,
         Outcome::Unknown => (None, None),
         Outcome::Failed => return None,
@@ -75,7 +74,7 @@ fn step(index: usize, operation: &Operation) -> Option<Step> {
     })
 }
 
-/// What the key holds after an operation; none if it could not have ended so on what was there.
+/// The key's value after the operation; `None` if the operation's result is impossible given `value`.
 fn apply(value: Option<u64>, step: &Step) -> Option<Option<u64>> {
     match step.act {
         Act::Create(new) => value.is_none().then_some(Some(new)),
@@ -89,23 +88,22 @@ fn apply(value: Option<u64>, step: &Step) -> Option<Option<u64>> {
 struct Search {
     steps: Vec<Step>,
     done: Vec<bool>,
-    /// All before this one are done.
+    /// Index of the first step that is not done.
     first: usize,
-    /// Where the search was: all before an index done, and of those behind it the ones whose bits are
-    /// set, with this value.
+    /// Visited search states: `first`, a bitmap of the done steps from there on, and the key's value.
     seen: BTreeSet<(usize, Vec<u64>, Option<u64>)>,
     budget: usize,
-    /// How many were done at most, and who was stuck then.
+    /// The most steps that were ever done, and the operation that blocked the search there.
     furthest: (usize, usize),
 }
 
-/// A choice that was made, to be taken back.
+/// A backtracking point of the search.
 struct Choice {
-    /// The candidates that are left to be tried, as indexes of steps, last one first.
+    /// Indexes of the steps still to try. A stack: the last one is tried first.
     left: Vec<usize>,
-    /// The one that is done now.
+    /// The step that is currently being tried.
     chosen: Option<usize>,
-    /// The value before it.
+    /// The key's value before that step.
     before: Option<u64>,
 }
 
@@ -183,7 +181,7 @@ impl Search {
         all.filter(|(index, _)| self.done.get(*index) == Some(&false))
     }
 
-    /// Whether everything is done that surely happened.
+    /// Whether all acknowledged operations have been ordered.
     fn is_complete(&self) -> bool {
         self.open().all(|(_, step)| step.returned.is_none())
     }
@@ -197,7 +195,7 @@ impl Search {
         }
     }
 
-    /// Who may be next: whoever began before all others had ended.
+    /// The candidates for the next step: operations invoked before any remaining operation returned.
     fn choice(&self, value: Option<u64>) -> Choice {
         let ends = self.open().filter_map(|(_, step)| step.returned).min();
         let candidates = self
@@ -207,7 +205,7 @@ impl Search {
         let mut left: Vec<(bool, Option<Time>, usize)> = fitting
             .map(|(index, step)| (step.returned.is_none(), step.returned, index))
             .collect();
-        // Those that surely happened are tried first, in the order in which they ended.
+        // Try acknowledged operations first, in the order in which they returned.
         left.sort_unstable_by(|a, b| b.cmp(a));
         Choice {
             left: left.into_iter().map(|(.., index)| index).collect(),

@@ -1,4 +1,4 @@
-//! What goes over the simulated network, and who may send it.
+//! The participants and messages of the simulated network.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use skiff_engine::Change;
 use skiff_store::snapshot::StateAt;
 use skiff_store::watch::Interest;
 
-/// Who takes part.
+/// A participant on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    /// A server, by its place; its member id is one more.
+    /// A server, by index. Its initial member id is the index plus one.
     Server(usize),
-    /// The agent of a node.
+    /// The agent of a node, by index.
     Agent(usize),
-    /// A client.
+    /// A client, by index.
     Client(usize),
 }
 
@@ -32,94 +32,94 @@ impl fmt::Display for Peer {
     }
 }
 
-/// What is sent.
+/// A message on the network.
 #[derive(Debug)]
 pub enum Message {
-    /// Between members of the raft group.
+    /// A Raft message between servers.
     Raft(Box<eraftpb::Message>),
-    /// A snapshot between members, all of it at once.
+    /// A whole snapshot, sent between servers as one message.
     Snapshot(Box<(eraftpb::Message, StateAt)>),
-    /// What became of a snapshot, to the one that sent it.
+    /// The outcome of a snapshot, reported to its sender.
     SnapshotDone {
-        /// Who was to take it.
+        /// The member that the snapshot was sent to.
         member: u64,
-        /// Whether it did.
+        /// Whether the snapshot arrived.
         arrived: bool,
     },
-    /// To a server.
+    /// An API request to a server.
     Request(Box<Request>),
-    /// From a server.
+    /// A server's response to a request.
     Response(Box<Response>),
-    /// A node shows that it is alive, at this time of its own clock.
+    /// A node's heartbeat, with the time on its own clock.
     Beat(Duration),
-    /// The leader answers a heartbeat.
+    /// The leader's response to a heartbeat, which renews the node's leases.
     Grant(Grant),
-    /// Something new on a watch.
+    /// An item on a watch.
     Watch {
-        /// Which watch: the id of the request that began it.
+        /// Id of the request that started the watch.
         id: u64,
-        /// What is new.
+        /// The delivered item.
         item: Item,
     },
 }
 
-/// What comes on a watch.
+/// An item that a watch delivers.
 #[derive(Clone, Debug)]
 pub enum Item {
-    /// The next change that it wants.
+    /// The next matching change.
     Change(Box<Change>),
-    /// It has seen everything up to here.
+    /// All matching changes up to this revision were delivered.
     Bookmark(Revision),
-    /// The reader was too slow, or the server forgot too much: list again.
+    /// The reader was too slow, or its revision is no longer in the server's history. It must list again.
     Gone,
 }
 
-/// A request as it arrives at a server.
+/// An API request.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Unique in a simulation.
+    /// Request id, unique within a simulation.
     pub id: u64,
-    /// Whether another server passed it on: once is enough.
+    /// Whether another server forwarded the request. It is never forwarded twice.
     pub forwarded: bool,
-    /// What is asked for.
+    /// The requested operation.
     pub call: Call,
 }
 
-/// What can be asked of a server: the verbs of its API.
+/// An API operation.
 #[derive(Clone, Debug)]
 pub enum Call {
-    /// POST.
+    /// Creates an object (POST).
     Create(Kind, Value),
-    /// PUT.
+    /// Replaces an object (PUT).
     Update(Key, Value),
-    /// PATCH with a merge patch, of the status if so said.
+    /// Applies a merge patch to an object or its status (PATCH).
     Patch {
-        /// Of what.
+        /// The object to patch.
         key: Key,
-        /// The patch.
+        /// The merge patch.
         patch: Value,
-        /// Of its status only.
+        /// Whether to patch the status subresource.
         status: bool,
     },
-    /// DELETE.
+    /// Deletes an object (DELETE).
     Delete {
-        /// Of what.
+        /// The object to delete.
         key: Key,
-        /// Only this life of it, and with no grace.
+        /// If set, delete without a grace period, and only if the object has this UID.
         at_once: Option<String>,
     },
-    /// POST of an Eviction.
+    /// Evicts a pod (POST of an Eviction).
     Evict(Key),
-    /// GET of one object as of now.
+    /// Reads the latest version of one object.
     Get(Key),
-    /// GET of many as of now.
+    /// Lists the latest versions of the matching objects.
     List(Interest),
-    /// A watch from a revision on.
+    /// Watches the matching objects from a revision on.
     Watch(Interest, Revision),
 }
 
 impl Call {
-    /// Whether it may change something.
+    /// Whether the call may change the state.
     #[must_use]
     pub const fn is_write(&self) -> bool {
         match self {
@@ -133,31 +133,31 @@ impl Call {
     }
 }
 
-/// A server's answer.
+/// A server's response.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// Of the request.
+    /// Id of the request.
     pub id: u64,
-    /// What was asked for, or why not.
+    /// The result of the request.
     pub answer: Result<Answer, Refusal>,
 }
 
-/// A good answer.
+/// The body of a successful response.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
-    /// The object written or read, or all that were listed.
+    /// The object that was written or read, or the listed objects.
     pub objects: Vec<Object>,
     /// The revision of the state that was read.
     pub revision: Revision,
 }
 
-/// Why there is none.
+/// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The request was wrong, or met something else than it expected: it did not happen.
+    /// Rejected as invalid or conflicting, with this HTTP status. It had no effect.
     No(u16),
-    /// Not here, or not now: it did not happen.
+    /// Temporarily unavailable, with this HTTP status. It had no effect.
     Later(u16),
-    /// It may have happened.
+    /// The outcome is unknown: the request may have taken effect.
     Unknown,
 }

@@ -1,5 +1,5 @@
-//! Mistakes on purpose: each is a way in which the real servers, agents or clients could be wrong,
-//! made where the simulation stands in for them. One that no seed notices is a hole in the net.
+//! Deliberate bugs that test the simulator itself. Each imitates a way in which real servers, agents or clients could
+//! be wrong, and is injected in simulator code. A mutation that no seed detects reveals a gap in the invariants.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,55 +10,55 @@ use skiff_engine::State;
 
 use crate::workload::stack::RIVAL;
 
-/// A mistake.
+/// A deliberate bug, selected with `--mistake`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutation {
-    /// What was written counts as durable before the fdatasync.
+    /// A log write counts as durable before its fdatasync.
     AcknowledgeBeforeSync,
-    /// A vote is given, and forgotten by a crash.
+    /// A server forgets its vote when it crashes.
     ForgetVote,
-    /// A server comes back under its old id with an empty disk.
+    /// A server restarts with its old id and an empty disk.
     ForgetDisk,
-    /// A write is acknowledged when it was proposed.
+    /// A write is acknowledged as soon as it is proposed.
     AcknowledgeBeforeCommit,
-    /// A write whose fate is unknown is reported as failed.
+    /// A write with an unknown outcome is reported as failed.
     CallUnknownFailed,
-    /// One follower skips an entry of the log.
+    /// One follower skips a log entry.
     SkipEntry,
-    /// A server reads its own state where the latest was asked for.
+    /// A server serves a read from its local state instead of the latest state.
     StaleRead,
-    /// A server that no longer leads refuses writes because of what it sees in its old state.
+    /// A deposed leader rejects writes based on its stale state.
     RefuseUnsure,
-    /// A change is not told to watchers.
+    /// A change is not delivered to watchers.
     DropWatchEvent,
-    /// A watch that broke goes on with what happens from now on.
+    /// A broken watch resumes at the current revision instead of where it stopped.
     ResumeFromNow,
-    /// The scheduler looks at an old state and binds whatever is there now.
+    /// The scheduler decides on a stale state and binds pods without a revision check.
     BindUnguarded,
-    /// A wake-up that comes while its loop is at work is forgotten.
+    /// A wake-up that arrives while its loop is running is lost.
     ForgetWakeUp,
-    /// Pods leave a silent node at once, whatever they tolerate.
+    /// Pods are evicted from an unreachable node immediately, ignoring their tolerations.
     ForgetTolerations,
-    /// A node runs its fenced pods on when their lease is over.
+    /// A node keeps running its fenced pods after their lease has expired.
     IgnoreLease,
-    /// An eviction is written without its budget.
+    /// An eviction is written without updating its disruption budget.
     EvictUnguarded,
-    /// The controllers do not see which indexes of a Job have completed.
+    /// Controllers do not see which indexes of a Job have completed.
     ForgetIndexes,
-    /// They do not see when a CronJob ran last.
+    /// Controllers do not see when a CronJob last ran.
     ForgetSchedule,
-    /// They take an ordered StatefulSet for a parallel one.
+    /// Controllers treat an ordered StatefulSet as a parallel one.
     ForgetOrder,
-    /// They take every volume for free.
+    /// Controllers treat every volume as unbound.
     ForgetClaims,
-    /// They take every claim for `ReadWriteMany`, and replace a pod that may still be writing.
+    /// Controllers treat every claim as `ReadWriteMany`, and replace a pod that may still be writing.
     ShareClaims,
-    /// The scheduler takes one of two equal priorities for the higher.
+    /// The scheduler treats one of two equal priorities as higher.
     PreemptEquals,
 }
 
 impl Mutation {
-    /// Every mistake there is.
+    /// All mutations.
     pub const ALL: [Self; 21] = [
         Self::AcknowledgeBeforeSync,
         Self::ForgetVote,
@@ -85,7 +85,7 @@ impl Mutation {
 }
 
 impl Mutation {
-    /// The state as the leader's loops see it with this mistake.
+    /// The state as the leader's loops see it under this mutation.
     pub(crate) fn distort(self, state: &State) -> State {
         let objects = state.objects().map(|object| {
             let mut value = object.to_value();
@@ -100,10 +100,10 @@ impl Mutation {
         State::restore(state.revision(), objects)
     }
 
-    /// Changes an object, if the mistake concerns it.
+    /// Distorts an object; `None` if this mutation does not affect it.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "the other mistakes are made elsewhere"
+        reason = "the other mutations are injected elsewhere"
     )]
     fn misread(self, object: &mut Value) -> Option<()> {
         let is_rival = object
@@ -143,6 +143,6 @@ impl FromStr for Mutation {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let known = Self::ALL.into_iter().find(|one| one.to_string() == text);
-        known.ok_or_else(|| format!("{text:?} is no mistake; there are {:?}", Self::ALL))
+        known.ok_or_else(|| format!("unknown mistake {text:?}; expected one of {:?}", Self::ALL))
     }
 }

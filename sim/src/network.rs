@@ -1,5 +1,5 @@
-//! The network: delays, order, cut links, lost messages, broken connections. Decides what arrives
-//! and when; delivers nothing itself.
+//! The simulated network: delays, ordering, partitions, message loss and broken connections. It decides whether and
+//! when a message arrives, but does not deliver it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,31 +8,31 @@ use crate::message::{Message, Peer};
 use crate::rng::Rng;
 use crate::time::{Time, micros, millis};
 
-/// What becomes of a message.
+/// What happens to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It arrives then.
+    /// The message arrives at this time.
     Arrives(Time),
-    /// It never does; whatever it belonged to is noticed as broken then.
+    /// The message is lost, and the broken connection is noticed at this time.
     Lost(Time),
 }
 
-/// All links.
+/// The state of all network links.
 #[derive(Debug)]
 pub struct Network {
     rng: Rng,
-    /// Cut links, each one way.
+    /// The links that are cut. Each entry is one direction.
     cut: BTreeSet<(Peer, Peer)>,
-    /// Per link: nothing arrives before what was sent before it.
+    /// The latest arrival time on each link, used to deliver messages in order.
     last: BTreeMap<(Peer, Peer), Time>,
-    /// Of a thousand messages between servers, so many are lost; of others, a tenth of that.
+    /// Loss rate per thousand messages between servers. Other messages are lost at a tenth of this rate.
     pub(crate) lost_per_mille: u64,
-    /// Whether messages between servers may overtake each other.
+    /// Whether Raft messages may be reordered.
     pub(crate) reorders: bool,
 }
 
 impl Network {
-    /// All links are good.
+    /// Creates a network without faults.
     pub(crate) const fn new(rng: Rng) -> Self {
         Self {
             rng,
@@ -43,17 +43,17 @@ impl Network {
         }
     }
 
-    /// Cuts a link, one way.
+    /// Cuts a link in one direction.
     pub(crate) fn cut(&mut self, from: Peer, to: Peer) {
         self.cut.insert((from, to));
     }
 
-    /// Makes a link good again.
+    /// Restores a link in one direction.
     pub(crate) fn mend(&mut self, from: Peer, to: Peer) {
         self.cut.remove(&(from, to));
     }
 
-    /// Makes all links good again.
+    /// Restores all links.
     pub(crate) fn mend_all(&mut self) {
         self.cut.clear();
     }
@@ -63,7 +63,7 @@ impl Network {
         self.cut.contains(&(from, to))
     }
 
-    /// Decides about a message that is sent now.
+    /// Decides whether and when a message sent at `now` arrives.
     pub(crate) fn send(&mut self, now: Time, from: Peer, to: Peer, message: &Message) -> Fate {
         let between_servers = matches!((from, to), (Peer::Server(_), Peer::Server(_)));
         let lost = if between_servers {
@@ -72,7 +72,7 @@ impl Network {
             self.lost_per_mille / 10
         };
         if self.is_cut(from, to) || self.rng.per_mille(lost) {
-            // A broken connection is noticed by what is not acknowledged, in seconds.
+            // A broken connection is only noticed seconds later, by a timeout.
             return Fate::Lost(now + millis(self.rng.between(500, 5000)));
         }
         let raft = matches!(message, Message::Raft(_));
@@ -83,7 +83,7 @@ impl Network {
         }
         let last = self.last.entry((from, to)).or_default();
         let arrives = arrives.max(*last + micros(1));
-        // A snapshot goes beside the other messages and holds none of them up.
+        // A snapshot uses a separate connection, so it does not delay later messages.
         if !matches!(message, Message::Snapshot(_)) {
             *last = arrives;
         }

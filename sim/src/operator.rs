@@ -1,5 +1,4 @@
-//! Whoever looks after the servers: replaces one whose machine is lost, step by step, each until it
-//! is in force.
+//! A simulated administrator who replaces a lost server, waiting for each membership change to take effect.
 
 use skiff_store::raft::member::Ticket;
 use skiff_store::{ChangeError, MemberChange};
@@ -9,13 +8,13 @@ use crate::event::Event;
 use crate::server::Server;
 use crate::time::millis;
 
-/// A change of members that was asked for.
+/// A pending membership change.
 pub(crate) type Changing = Ticket<Result<(), ChangeError>>;
 
-/// The operator looks after so many milliseconds again.
+/// Range of milliseconds between the operator's checks.
 const PACE: (u64, u64) = (100, 700);
 
-/// A person, or a script.
+/// The simulated administrator, with the replacement in progress, if any.
 #[derive(Debug, Default)]
 pub struct Operator(Option<Replacement>);
 
@@ -25,24 +24,24 @@ struct Replacement {
     server: usize,
     lost: u64,
     new: u64,
-    /// What was asked for, and of which server in which of its lives.
+    /// The pending change, with the index and incarnation of the server that it was sent to.
     asked: Option<(usize, u64, Changing)>,
 }
 
 impl Operator {
-    /// Whether nothing is left to be done.
+    /// Whether no replacement is in progress.
     pub(crate) const fn is_done(&self) -> bool {
         self.0.is_none()
     }
 
-    /// Begins to replace a server. One at a time: two of three would be the end.
+    /// Starts replacing a server. Only one at a time, because losing two of three servers would lose the quorum.
     pub(crate) fn replace(&mut self, context: &mut Context, index: usize, server: &mut Server) {
         if self.0.is_some() || context.options.servers < 3 {
             return;
         }
         let (lost, new) = server.replace_machine(context);
         context.say(format_args!(
-            "member {lost} is lost, {new} is to take its place"
+            "member {lost} is lost and will be replaced by {new}"
         ));
         self.0 = Some(Replacement {
             server: index,
@@ -58,13 +57,13 @@ impl Operator {
         context.after(delay, Event::Operator);
     }
 
-    /// Does the next step, if the one before is in force.
+    /// Takes the next step once the previous one has taken effect.
     pub(crate) fn turn(&mut self, context: &mut Context, servers: &mut [Server]) {
         let Some(replacement) = &mut self.0 else {
             return;
         };
         if replacement.turn(context, servers) {
-            context.say(format_args!("member {} has its vote", replacement.new));
+            context.say(format_args!("member {} is now a voter", replacement.new));
             self.0 = None;
         } else {
             self.look_again(context);
@@ -73,7 +72,7 @@ impl Operator {
 }
 
 impl Replacement {
-    /// Whether everything is done.
+    /// Advances the replacement and returns whether it is complete.
     fn turn(&mut self, context: &mut Context, servers: &mut [Server]) -> bool {
         let leads = |server: &Server| {
             let answers = !server.is_paused();
@@ -90,8 +89,7 @@ impl Replacement {
             |id| group.voters.contains(&id),
             |id| group.learners.contains(&id),
         );
-        // A change goes through joint consensus; before its end, the group still needs those who
-        // are to leave it.
+        // Wait for joint consensus to end: until then, the group still needs the outgoing voters.
         if !group.voters_outgoing.is_empty() {
             return false;
         }
@@ -109,7 +107,7 @@ impl Replacement {
         false
     }
 
-    /// Asks the leader for a change, unless it is asked already.
+    /// Requests a change from the leader, unless a request to that leader is still pending.
     fn ask(
         &mut self,
         context: &mut Context,

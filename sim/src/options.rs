@@ -1,4 +1,4 @@
-//! What a simulation is asked for: which seed, how large, which faults.
+//! The parameters of a simulation: seed, cluster size, workload and faults.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,37 +6,37 @@ use std::time::Duration;
 
 use crate::mutation::Mutation;
 
-/// A kind of fault. Which of them happen, when and to whom is drawn from the seed.
+/// A kind of fault. The seed determines which faults occur, when and where.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// Servers, agents and whole nodes die and come back; what was not synced is lost.
+    /// Servers, agents and whole nodes crash and restart. Unsynced data is lost.
     Crash,
-    /// Links are cut, some of them one way only.
+    /// Links are cut, some in one direction only.
     Partition,
     /// Messages between servers are lost, and connections break.
     Loss,
-    /// Messages between servers overtake each other.
+    /// Messages between servers are reordered.
     Reorder,
-    /// An fdatasync takes 200 ms and more.
+    /// An fdatasync takes up to about a second.
     SlowDisk,
-    /// A server dies in the middle of a write.
+    /// A server crashes in the middle of a write.
     TornWrite,
     /// A server's disk is full for a while.
     DiskFull,
-    /// A server's clock on the wall jumps.
+    /// A server's wall clock jumps.
     Clock,
-    /// A server stops for a while and goes on, as by SIGSTOP.
+    /// A server is paused for a while, as with SIGSTOP.
     Pause,
-    /// A server hands the leadership over.
+    /// The leader transfers leadership.
     Transfer,
-    /// A server's machine is lost, and another one takes its place in the group.
+    /// A server's machine is lost, and a new server replaces it in the Raft group.
     Replace,
-    /// An agent ends in order and is started again.
+    /// An agent shuts down gracefully and is restarted.
     Restart,
 }
 
 impl Fault {
-    /// Every fault there is.
+    /// All kinds of faults.
     pub const ALL: [Self; 12] = [
         Self::Crash,
         Self::Partition,
@@ -83,17 +83,17 @@ impl FromStr for Fault {
         let known = Self::ALL.into_iter().find(|fault| fault.word() == text);
         known.ok_or_else(|| {
             let all = Self::ALL.map(Self::word).join(", ");
-            format!("{text:?} is no fault; there are {all}")
+            format!("unknown fault {text:?}; expected one of {all}")
         })
     }
 }
 
-/// What the clients run.
+/// The workload that the clients deploy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Workload {
-    /// Deployments, scaled and rolled.
+    /// Deployments that are scaled and rolled out.
     Shop,
-    /// The shop beside a fenced StatefulSet, Jobs, a CronJob, claims, a budget and priorities.
+    /// `Shop` plus a fenced StatefulSet, Jobs, a CronJob, claims, a disruption budget and priorities.
     Stack,
 }
 
@@ -113,33 +113,33 @@ impl FromStr for Workload {
         let known = [Self::Shop, Self::Stack]
             .into_iter()
             .find(|one| one.to_string() == text);
-        known.ok_or_else(|| format!("{text:?} is no workload; there are shop, stack"))
+        known.ok_or_else(|| format!("unknown workload {text:?}; expected shop or stack"))
     }
 }
 
-/// One simulation.
+/// The parameters of one simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Where all chance comes from.
+    /// The seed for all randomness.
     pub seed: u64,
-    /// How many servers.
+    /// Number of servers.
     pub servers: usize,
-    /// How many nodes.
+    /// Number of nodes.
     pub nodes: usize,
-    /// How long faults happen and clients work; healing comes on top.
+    /// How long faults are injected and clients are active. The time for healing is extra.
     pub length: Duration,
-    /// What the clients run.
+    /// The workload that the clients deploy.
     pub workload: Workload,
-    /// The faults that may happen.
+    /// The kinds of faults that may occur.
     pub faults: Vec<Fault>,
-    /// What is done wrong on purpose, to see that it is noticed.
+    /// A deliberate bug to inject, to check that the invariants detect it.
     pub mutation: Option<Mutation>,
-    /// Whether every line of the trace is kept.
+    /// Whether to keep the whole trace instead of only its end.
     pub whole_trace: bool,
 }
 
 impl Options {
-    /// A short simulation with all faults: what runs by the thousand.
+    /// A short simulation with all faults, as used for runs over many seeds.
     #[must_use]
     pub fn short(seed: u64) -> Self {
         Self {
@@ -154,14 +154,14 @@ impl Options {
         }
     }
 
-    /// Whether a kind of fault may happen.
+    /// Whether a kind of fault is enabled.
     #[must_use]
     pub fn has(&self, fault: Fault) -> bool {
         self.faults.contains(&fault)
     }
 }
 
-/// The arguments of `skiff sim` that run the same again.
+/// Formats the `skiff sim` arguments that replay this run.
 impl fmt::Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {

@@ -1,23 +1,23 @@
-//! Chance, drawn from the seed: the same numbers on every machine and in every version.
+//! A seeded random number generator that gives the same sequence on every machine and in every version.
 
 /// The xoshiro256** generator (Blackman and Vigna 2018), seeded by SplitMix64.
 #[derive(Clone, Debug)]
 pub struct Rng([u64; 4]);
 
 impl Rng {
-    /// The generator of a seed.
+    /// Creates a generator from a seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut state = seed;
         Self([(); 4].map(|()| split_mix(&mut state)))
     }
 
-    /// Another generator, whose numbers have nothing to do with those that follow here.
+    /// Creates an independent generator, seeded from this one.
     pub fn fork(&mut self) -> Self {
         Self::new(self.draw())
     }
 
-    /// The next number.
+    /// The next random `u64`.
     pub fn draw(&mut self) -> u64 {
         let [a, b, c, d] = &mut self.0;
         let result = b.wrapping_mul(5).rotate_left(7).wrapping_mul(9);
@@ -31,29 +31,29 @@ impl Rng {
         result
     }
 
-    /// A number below `bound`; 0 if that is 0.
+    /// A random number below `bound`; 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
-        // The bias is one in 2^64 / bound: nothing for the small bounds of a simulation.
+        // The bias is about `bound` / 2^64, which is negligible for a simulation's small bounds.
         let wide = u128::from(self.draw()) * u128::from(bound);
         u64::try_from(wide >> 64).unwrap_or(0)
     }
 
-    /// A number from `low` to `high`, both included.
+    /// A random number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// Whether something happens that happens so many times in a thousand.
+    /// Returns `true` with a probability of `times` in 1000.
     pub fn per_mille(&mut self, times: u64) -> bool {
         self.below(1000) < times
     }
 
-    /// One of several; none if there are none.
+    /// A random element; `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.index(of.len()))
     }
 
-    /// An index below `len`.
+    /// A random index below `len`.
     pub fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap_or(0)
     }

@@ -1,6 +1,5 @@
-//! A server: the real member of the raft group with the real log on a disk in memory, the real watch
-//! hub, the real passes of the loops, and a desk for requests. What threads do elsewhere happens
-//! here in steps, at times that chance decides.
+//! A simulated server: the real Raft member and log on an in-memory disk, the real watch hub and controller passes, and
+//! a simplified request handler. The work of each real thread runs in steps at random times.
 
 mod decide;
 mod desk;
@@ -31,53 +30,53 @@ use open::{Feed, Outbox};
 use peers::Installs;
 use watching::Watching;
 
-/// One step of raft's clock, as the driver's.
+/// Interval of Raft ticks, as in the real driver.
 const TICK: Duration = Duration::from_millis(50);
-/// How often watches say how far they are.
+/// Interval between watch bookmarks.
 const BOOKMARKS: Duration = Duration::from_secs(5);
-/// How long a writer waits for space before it looks again.
+/// How long the log writer waits before it retries on a full disk.
 const SPACE_WAIT: Duration = Duration::from_millis(100);
 
-/// A machine with a server on it, running or not.
+/// A simulated machine, whose server process may or may not be running.
 #[derive(Debug)]
 pub struct Server {
     index: usize,
-    /// Its id in the raft group: another one for each machine that takes its place.
+    /// The member id in the Raft group. A replacement machine gets a new one.
     id: u64,
     disk: MemoryDisk,
     checkpoints: MemoryCheckpoints,
-    /// Counts its starts: what an earlier life planned is void.
+    /// Incremented on each start and crash, so that events scheduled by an earlier process are ignored.
     life: u64,
     running: Option<Box<Running>>,
-    /// By how many milliseconds its clock is wrong.
+    /// Offset of the wall clock in milliseconds.
     pub(crate) clock_wrong: i64,
-    /// Its disk dies in the middle of a write, and the machine with it.
+    /// Set when the disk is going to fail in the middle of a write, which crashes the machine.
     doomed: bool,
-    /// Stopped by SIGSTOP.
+    /// Whether the process is paused, as by SIGSTOP.
     paused: bool,
-    /// What arrived meanwhile.
+    /// Events that arrived while the process was paused.
     held: Vec<Event>,
-    /// How long an fdatasync takes, if the disk is slow.
+    /// Range of milliseconds that an fdatasync takes, while the disk is slow.
     pub(crate) slow_disk: Option<(u64, u64)>,
 }
 
-/// The process.
+/// The in-memory state of a running server process.
 pub(crate) struct Running {
     member: Member,
     outbox: Outbox,
     feed: Feed,
     hub: WatchHub,
-    /// The parts that are going to do something anyway.
+    /// The threads that already have a step scheduled.
     planned: BTreeSet<Part>,
     started: Time,
-    /// When each node's last heartbeat arrived, and when it was sent by the node's clock.
+    /// For each node, when its last heartbeat arrived and when it was sent by the node's clock.
     heard: BTreeMap<String, (Time, Duration)>,
     attention: Attention,
     desk: Desk,
     watching: Watching,
     installs: Installs,
     loops: Option<Loops>,
-    /// When the loops are going to be stepped because of time alone.
+    /// When the loops' next timer-driven step is scheduled.
     loops_timer: Option<Time>,
 }
 
@@ -90,7 +89,7 @@ impl std::fmt::Debug for Running {
 }
 
 impl Server {
-    /// A machine on which no server ran yet.
+    /// Creates a machine with an empty disk.
     pub(crate) fn new(context: &mut Context, index: usize) -> Self {
         Self {
             index,
@@ -107,27 +106,27 @@ impl Server {
         }
     }
 
-    /// Whether the process is there, stopped or not.
+    /// Whether the process exists, even if it is paused.
     pub(crate) const fn is_up(&self) -> bool {
         self.running.is_some()
     }
 
-    /// Whether the process is stopped.
+    /// Whether the process is paused.
     pub(crate) const fn is_paused(&self) -> bool {
         self.paused
     }
 
-    /// Whether this is its life.
+    /// Whether `life` is the current incarnation of the process.
     pub(crate) const fn is_life(&self, life: u64) -> bool {
         self.life == life
     }
 
-    /// The member, while the process is there.
+    /// The Raft member, if the process exists.
     pub(crate) fn member(&self) -> Option<&Member> {
         self.running.as_ref().map(|running| &running.member)
     }
 
-    /// Limits the space on its disk to what is in use and so much more; no limit for none.
+    /// Limits the disk to its current usage plus `spare_bytes`; `None` removes the limit.
     pub(crate) fn limit_disk(&self, spare_bytes: Option<u64>) {
         self.disk.set_capacity_bytes(u64::MAX);
         if let Some(spare) = spare_bytes {
@@ -138,12 +137,12 @@ impl Server {
         }
     }
 
-    /// Stops the process as SIGSTOP does.
+    /// Pauses the process, like SIGSTOP.
     pub(crate) fn pause(&mut self) {
         self.paused = true;
     }
 
-    /// Lets the process go on; what arrived meanwhile arrives now.
+    /// Resumes the process and delivers the events that arrived meanwhile.
     pub(crate) fn resume(&mut self, context: &mut Context) {
         self.paused = false;
         for event in std::mem::take(&mut self.held) {
@@ -151,7 +150,7 @@ impl Server {
         }
     }
 
-    /// Keeps an event for later if the process is stopped.
+    /// Holds back an event while the process is paused; otherwise returns it.
     pub(crate) fn hold(&mut self, event: Event) -> Option<Event> {
         if self.paused && self.running.is_some() {
             self.held.push(event);
@@ -160,7 +159,7 @@ impl Server {
         Some(event)
     }
 
-    /// A thread does what it has to do.
+    /// Runs one step of a thread.
     pub(crate) fn step(&mut self, context: &mut Context, part: Part) {
         let wall = context.now.wall(self.clock_wrong);
         let (index, id, life, slow) = (self.index, self.id, self.life, self.slow_disk);
@@ -185,7 +184,7 @@ impl Server {
         }
     }
 
-    /// Something arrives.
+    /// Handles a message from the network.
     pub(crate) fn receive(&mut self, context: &mut Context, from: Peer, message: Message) {
         let wall = context.now.wall(self.clock_wrong);
         let (index, id, life, slow) = (self.index, self.id, self.life, self.slow_disk);
@@ -203,7 +202,7 @@ impl Server {
         turn.receive(context, from, message);
     }
 
-    /// A connection turns out to be broken.
+    /// Handles the failure of the connection for a watch or forwarded request.
     pub(crate) fn broken(&mut self, context: &mut Context, id: u64) {
         let index = self.index;
         if let Some(running) = &mut self.running {
@@ -214,13 +213,13 @@ impl Server {
     }
 }
 
-/// The place of the server with a member's id.
+/// The index of the server that has this member id.
 fn place_of(id: u64, servers: usize) -> usize {
     let index = id.saturating_sub(1) % (servers as u64).max(1);
     usize::try_from(index).unwrap_or(0)
 }
 
-/// One step of a process, with what it may know of its machine.
+/// The server process and its machine's properties, borrowed for one simulation step.
 struct Turn<'a> {
     index: usize,
     id: u64,
@@ -319,18 +318,21 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Starts the loops when this server leads, and ends them when it no longer does.
+    /// Starts the loops when this server becomes the leader, and stops them when it loses leadership.
     fn mind_leadership(&mut self, context: &mut Context) {
         let leads = self.running.member.is_leader();
         if leads && self.running.loops.is_none() {
             let term = self.running.member.status().term;
-            context.say(format_args!("s{} leads in term {term}", self.index + 1));
+            context.say(format_args!(
+                "s{} is the leader in term {term}",
+                self.index + 1
+            ));
             let since = self.heartbeats(context).listening;
             self.running.loops = Some(Loops::start(context, since));
             self.plan(context, Part::Loops);
             self.plan(context, Part::Health);
         } else if !leads && self.running.loops.take().is_some() {
-            context.say(format_args!("s{} leads no more", self.index + 1));
+            context.say(format_args!("s{} lost leadership", self.index + 1));
         }
     }
 
@@ -379,7 +381,7 @@ impl Turn<'_> {
         }
     }
 
-    /// What was heard of the nodes, as the server's own nodes count it.
+    /// The nodes' heartbeats, evaluated by the real server's logic.
     fn heartbeats(&mut self, context: &Context) -> Heartbeats {
         let Running {
             attention,
@@ -392,7 +394,7 @@ impl Turn<'_> {
         attention.heartbeats(context.now.since(*started), heard)
     }
 
-    /// Answers what can be answered.
+    /// Completes the pending requests and snapshot installs that are ready.
     fn poll(&mut self, context: &mut Context) {
         let place = desk::Place {
             index: self.index,
@@ -433,7 +435,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Plans that a part does something soon, as soon as its thread would get to it.
+    /// Schedules a step of a thread after a random, realistic delay.
     fn plan(&mut self, context: &mut Context, part: Part) {
         let rng = &mut context.rng;
         let delay = match part {

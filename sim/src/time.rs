@@ -1,4 +1,4 @@
-//! Virtual time: it moves from event to event, and nowhere else.
+//! Virtual time. It advances only by jumping to the next event.
 
 use std::fmt;
 use std::ops::Add;
@@ -10,18 +10,18 @@ use skiff_api::Millis;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub u64);
 
-/// What the clocks on the walls show when a simulation begins: 2026-01-01T00:00:30Z. A full minute, when
-/// CronJobs are due, comes in the middle of a short one.
+/// Wall-clock time at the start of a simulation: 2026-01-01T00:00:30Z. A full minute, when CronJobs are due, then falls
+/// in the middle of a short run.
 const EPOCH: Millis = Millis(1_767_225_630_000);
 
 impl Time {
-    /// How long ago an earlier point was; nothing for a later one.
+    /// The time elapsed since `earlier`; zero if that is in the future.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
     }
 
-    /// What a clock on the wall shows that is so many milliseconds wrong.
+    /// The reading of a wall clock that is off by `wrong_millis`.
     #[must_use]
     pub fn wall(self, wrong_millis: i64) -> Millis {
         let since = i64::try_from(self.0 / 1000).unwrap_or(i64::MAX);
@@ -38,20 +38,20 @@ impl Add<Duration> for Time {
     }
 }
 
-/// Seconds, with six digits behind the point.
+/// Formats the time in seconds with six decimals.
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>4}.{:06}", self.0 / 1_000_000, self.0 % 1_000_000)
     }
 }
 
-/// So many milliseconds.
+/// Shorthand for [`Duration::from_millis`].
 #[must_use]
 pub const fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-/// So many microseconds.
+/// Shorthand for [`Duration::from_micros`].
 #[must_use]
 pub const fn micros(count: u64) -> Duration {
     Duration::from_micros(count)

@@ -1,25 +1,25 @@
-//! What happened, as lines: the last of them for people, a hash of all of them for comparing runs.
+//! The trace of a run: its last lines for debugging, and a hash of all lines for comparing runs.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
 
 use crate::time::Time;
 
-/// Lines that are kept: as many as somebody reads to understand a failure.
+/// Number of recent lines to keep: enough to understand a failure.
 const KEPT: usize = 200;
 
-/// The lines of a run.
+/// The log lines of a run.
 #[derive(Clone, Debug)]
 pub struct Trace {
     lines: VecDeque<String>,
     hash: u64,
     count: u64,
-    /// Every line, if somebody wants to read them all.
+    /// The whole trace, if it was requested.
     all: Option<String>,
 }
 
 impl Trace {
-    /// No lines yet; all of them are kept if `whole`.
+    /// Creates an empty trace. If `whole` is set, all lines are kept.
     #[must_use]
     pub fn new(whole: bool) -> Self {
         Self {
@@ -49,24 +49,24 @@ impl Trace {
         self.lines.push_back(line);
     }
 
-    /// The same for two runs that did the same.
+    /// Hash of all lines. Identical runs have the same hash.
     #[must_use]
     pub const fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many lines there were.
+    /// The total number of lines.
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
     }
 
-    /// The last lines.
+    /// The most recent lines.
     pub fn last(&self) -> impl Iterator<Item = &str> {
         self.lines.iter().map(String::as_str)
     }
 
-    /// Every line, if that was asked for.
+    /// The whole trace, if it was requested.
     #[must_use]
     pub fn whole(&self) -> Option<&str> {
         self.all.as_deref()
@@ -75,7 +75,7 @@ impl Trace {
 
 const FNV_START: u64 = 0xcbf2_9ce4_8422_2325;
 
-/// Continues an FNV-1a hash; the end of each piece counts too.
+/// Continues an FNV-1a hash with `bytes` and a terminator, so that chunk boundaries affect the result.
 #[must_use]
 pub fn hash(mut hash: u64, bytes: &[u8]) -> u64 {
     for byte in bytes.iter().copied().map(u64::from).chain([0x100]) {
@@ -84,7 +84,7 @@ pub fn hash(mut hash: u64, bytes: &[u8]) -> u64 {
     hash
 }
 
-/// The hash of one piece.
+/// The hash of a single chunk.
 #[must_use]
 pub fn hash_of(bytes: &[u8]) -> u64 {
     hash(FNV_START, bytes)

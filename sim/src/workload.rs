@@ -1,4 +1,4 @@
-//! The objects that clients work on, and what they do next.
+//! The basic workload: the registers and Deployments that clients work on, and random requests for them.
 
 pub(crate) mod stack;
 
@@ -9,19 +9,19 @@ use crate::history::Act;
 use crate::message::Call;
 use crate::rng::Rng;
 
-/// Keys that clients read and write: few, so that they meet.
+/// Number of ConfigMaps that clients use as registers. It is small, so that operations conflict.
 const REGISTERS: usize = 5;
-/// Deployments that clients scale.
+/// Number of Deployments that clients scale.
 pub(crate) const DEPLOYMENTS: usize = 3;
-/// Replicas of a Deployment at most.
+/// Maximum replicas of a Deployment.
 const REPLICAS_MAX: u64 = 6;
-/// For how long the pods of one Deployment stay on a silent node: longer than an agent takes to find
-/// a server that answers.
+/// How long one Deployment's pods tolerate an unreachable node. It exceeds the time that an agent needs to find a
+/// working server.
 const TOLERATED_SECONDS: u64 = 15;
-/// Where all of them are.
+/// The namespace of all workload objects.
 pub(crate) const NAMESPACE: &str = "default";
 
-/// The value of a register.
+/// The value stored in a register's ConfigMap.
 #[must_use]
 pub fn value_of(object: &Object) -> u64 {
     let value = object.to_value();
@@ -29,7 +29,7 @@ pub fn value_of(object: &Object) -> u64 {
     text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// A register with a value, if it is still of this revision.
+/// Builds a register's ConfigMap. If `at` is set, it becomes the required resourceVersion.
 fn register(name: &str, value: u64, at: Option<u64>) -> Value {
     let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": name, "namespace": NAMESPACE},
@@ -43,12 +43,12 @@ fn register(name: &str, value: u64, at: Option<u64>) -> Value {
     object
 }
 
-/// The name of one of the registers.
+/// The name of a random register.
 pub(crate) fn some_register(rng: &mut Rng) -> String {
     format!("register-{}", rng.index(REGISTERS))
 }
 
-/// An act, as a request; `at` is the revision of the value that a swap starts from.
+/// Converts a register operation to an API call. `at` is the revision that a swap expects.
 pub(crate) fn call(name: &str, act: Act, at: Option<u64>) -> Call {
     let key = Key::new(Kind::ConfigMap, NAMESPACE, name);
     match act {
@@ -60,7 +60,7 @@ pub(crate) fn call(name: &str, act: Act, at: Option<u64>) -> Call {
     }
 }
 
-/// What has to be there before anything else.
+/// The calls that create the initial objects, in reverse order.
 pub(crate) fn beginning() -> Vec<Call> {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
         "metadata": {"name": NAMESPACE}});
@@ -73,7 +73,7 @@ pub(crate) fn beginning() -> Vec<Call> {
 
 fn deployment(index: usize, replicas: u64) -> Value {
     let name = format!("shop-{index}");
-    // One of them is not as patient as usual: otherwise no silence here would last long enough.
+    // The first Deployment gets a short toleration, because no simulated outage outlasts the default one.
     let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
         "effect": "NoExecute", "tolerationSeconds": TOLERATED_SECONDS}]);
     let tolerations = if index == 0 { impatient } else { json!([]) };
@@ -94,7 +94,7 @@ fn deployment(index: usize, replicas: u64) -> Value {
     }})
 }
 
-/// A change of one of the Deployments.
+/// A random change to one of the Deployments.
 pub(crate) fn some_deployment(rng: &mut Rng) -> Call {
     let index = rng.index(DEPLOYMENTS);
     let key = Key::new(Kind::Deployment, NAMESPACE, &format!("shop-{index}"));

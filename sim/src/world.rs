@@ -1,4 +1,4 @@
-//! The whole cluster: takes the next event, gives it to whom it concerns, until the end.
+//! The simulation's event loop: dispatches each event to its server, agent or client until the run ends.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ use crate::options::{Options, Workload};
 use crate::server::Server;
 use crate::time::{Time, millis};
 
-/// How many clients there are.
+/// Number of simulated clients.
 pub const CLIENTS: usize = 4;
-/// How often somebody looks whether the cluster has healed.
+/// Interval for checking whether the cluster has healed.
 const LOOK: Duration = Duration::from_millis(500);
-/// A cluster that looks healed has to stay so for this long. In it watchers hear the last news, also
-/// those who first have to notice that their connection is broken: that takes up to seven seconds.
+/// How long the cluster must stay healed. This gives watchers time to receive the last changes, including up to seven
+/// seconds to notice a broken connection.
 const AT_REST: Duration = Duration::from_secs(10);
-/// Dead processes come back within so many milliseconds once there is calm.
+/// Maximum delay in milliseconds before dead processes restart after the faults end.
 const BACK: u64 = 3000;
 
-/// A cluster and its users.
+/// A simulated cluster and its clients.
 #[derive(Debug)]
 pub struct World {
     pub(crate) context: Context,
@@ -36,16 +36,16 @@ pub struct World {
     clients: Vec<Client>,
     operator: Operator,
     plan: Vec<Planned>,
-    /// Since when the faults are over.
+    /// When the faults ended.
     calm_since: Option<Time>,
-    /// Since when the cluster looks healed, and the latest revision then.
+    /// Since when the cluster has been healed, and the latest revision at that time.
     healed: Option<(Time, Revision)>,
     pub(crate) ended: bool,
     pub(crate) events: u64,
 }
 
 impl World {
-    /// A cluster that begins.
+    /// Creates the cluster and schedules its startup and faults.
     #[must_use]
     pub fn new(options: &Options) -> Self {
         let mut context = Context::new(options.clone());
@@ -88,7 +88,7 @@ impl World {
         }
     }
 
-    /// Runs to the end: the cluster has healed, or a sentence was violated.
+    /// Runs until the cluster has healed or an invariant is violated.
     pub fn run(&mut self) {
         while !self.ended && self.context.witness.violation().is_none() {
             let Some((at, event)) = self.context.events.next() else {
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// How long healing took.
+    /// How long the cluster took to heal, if it did.
     #[must_use]
     pub fn healed_after(&self) -> Option<Duration> {
         let (healed, calm) = (self.healed?.0, self.calm_since?);
@@ -193,7 +193,7 @@ impl World {
             return;
         }
         if refused && matches!(message, Message::SnapshotDone { .. }) {
-            // Another life of the sender has sent nothing yet.
+            // The snapshot's sender is down, and its next process must not get this outcome.
             return;
         }
         if refused || context.network.is_cut(from, to) {
@@ -306,7 +306,7 @@ impl World {
         }
     }
 
-    /// Ends all faults.
+    /// Ends all faults and restarts all processes, except on the node `dead`.
     fn calm(&mut self, dead: Option<usize>) {
         let context = &mut self.context;
         context.calm = true;
@@ -331,7 +331,7 @@ impl World {
         context.after(LOOK, Event::Look);
     }
 
-    /// Looks whether the cluster has healed.
+    /// Checks whether the cluster has healed, and schedules the next check.
     fn look(&mut self) {
         let Some(calm_since) = self.calm_since else {
             return;
@@ -349,7 +349,7 @@ impl World {
             }
             Some(why) => {
                 if self.healed.take().is_some() {
-                    self.context.say(format_args!("healed no more: {why}"));
+                    self.context.say(format_args!("no longer healed: {why}"));
                 }
                 if now.since(calm_since) >= healed::WITHIN {
                     self.context.witness.not_healed(why);
@@ -364,7 +364,7 @@ impl World {
 
     fn complaint(&self) -> Option<String> {
         if let Some(client) = self.clients.iter().position(|client| !client.is_done()) {
-            return Some(format!("client c{} waits for an answer", client + 1));
+            return Some(format!("client c{} still has requests pending", client + 1));
         }
         let lost = |follow: &Follow| self.context.is_lost(follow.id());
         let clients = self.clients.iter().map(|client| &client.follow);

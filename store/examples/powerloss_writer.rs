@@ -1,8 +1,8 @@
-//! A durable writer for power-loss tests, and the judge of what is left.
+//! Writer and checker for power-loss tests.
 //!
-//! `powerloss_writer write DIR` writes without end and prints one line for each acknowledged
-//! write; `powerloss_writer check DIR ACKED` fails unless everything named in the file ACKED is in
-//! the store. Checkpoints come every few hundred writes, so that a power loss meets those too.
+//! `powerloss_writer write DIR` writes forever and prints one line per acknowledged write. `powerloss_writer check DIR
+//! ACKED` fails unless every name in the file ACKED is in the store. A checkpoint is taken every few hundred writes, so
+//! that power losses also hit checkpoints.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -44,7 +44,7 @@ fn open(dir: &str) -> Result<Store, Box<dyn Error>> {
     Ok(Store::open(config, Box::new(|_, _| ()))?)
 }
 
-/// A name, and in it how much data belongs to it.
+/// A ConfigMap whose name ends with the length of its data, so that `check` can verify it.
 fn object(number: u64) -> Result<Object, Box<dyn Error + Send + Sync>> {
     let len = number.wrapping_mul(7919) % 3000;
     let data = "x".repeat(usize::try_from(len)?);
@@ -68,7 +68,9 @@ async fn write(store: Store) -> Result<(), Box<dyn Error>> {
                 if let [Outcome::Done(_)] = outcomes.as_slice() {
                     writeln!(std::io::stdout(), "{name}")?;
                 } else {
-                    return Err::<(), Box<dyn Error + Send + Sync>>("a new name was taken".into());
+                    return Err::<(), Box<dyn Error + Send + Sync>>(
+                        "a new object's name already exists".into(),
+                    );
                 }
             }
         });
@@ -88,7 +90,7 @@ async fn check(store: &Store, acknowledged: &Path) -> Result<(), Box<dyn Error>>
     let text = std::fs::read_to_string(acknowledged)?;
     for name in text.lines() {
         let Some(body) = found.get(name) else {
-            return Err(format!("{name} was acknowledged and is gone").into());
+            return Err(format!("{name} was acknowledged but is missing").into());
         };
         let len: usize = name.rsplit('-').next().unwrap_or_default().parse()?;
         if *body < len {

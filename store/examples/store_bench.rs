@@ -1,7 +1,7 @@
-//! How fast the store is: `store_bench DIR`, by hand and on a quiet machine.
+//! Store benchmark. Run `store_bench DIR` manually on an idle machine.
 //!
-//! Prints throughput, latency and CPU time of durable 1 KB proposals at several numbers of
-//! proposers, then the same of the bare log at several group sizes.
+//! Prints the throughput, latency and CPU time of durable 1 KB proposals for several numbers of proposers, and of the
+//! bare log for several group-commit sizes.
 
 use std::error::Error;
 use std::path::Path;
@@ -17,12 +17,12 @@ use skiff_store::log::{Base, Batch, Log, LogError, Preparer};
 use skiff_store::seal::StorageKey;
 use skiff_store::{Store, StoreConfig};
 
-/// (proposers, proposals of each)
+/// The loads to measure, as (number of proposers, proposals per proposer).
 const LOADS: [(usize, usize); 4] = [(1, 3000), (16, 1000), (64, 1000), (256, 300)];
 const GROUPS: [u64; 4] = [1, 8, 64, 256];
 const GROUP_ROUNDS: u64 = 400;
 const ENTRY_BYTES: usize = 2048;
-/// What a server has in reserve soon after its start.
+/// The amount of preallocated log space that a server has soon after it starts.
 const WARM_BYTES: u64 = 16 << 20;
 
 #[tokio::main]
@@ -177,12 +177,12 @@ fn report(name: &str, times: &mut [Duration], wall: Duration, cpu: Duration) {
     ));
 }
 
-#[expect(clippy::print_stdout, reason = "printing is what this program is for")]
+#[expect(clippy::print_stdout, reason = "the benchmark prints its results")]
 fn say(line: &str) {
     println!("{line}");
 }
 
-/// User and system time of the process, in steps of 10 ms.
+/// User plus system CPU time of the process, with 10 ms resolution.
 fn cpu_time() -> Result<Duration, Box<dyn Error>> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let fields = stat

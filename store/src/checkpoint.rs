@@ -1,7 +1,7 @@
-//! Checkpoints of the applied state, so that the log can be cut.
+//! Checkpoints of the applied state, which allow the log to be truncated.
 //!
-//! A checkpoint is never the only copy of an acknowledged write while it is being made: the log
-//! is cut only behind the *previous* one, after the new one was synced, read back and verified.
+//! A checkpoint in progress is never the only copy of an acknowledged write. The log is truncated only up to the
+//! *previous* checkpoint, and only after the new one has been synced, read back and verified.
 
 use std::fmt;
 use std::io;
@@ -21,14 +21,14 @@ pub(crate) mod sled_store;
 
 pub use sled_store::SledCheckpoints;
 
-/// What a checkpoint says about itself.
+/// A checkpoint's metadata: its position in the Raft log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Mark {
     /// The index of the last entry applied to the state.
     pub index: u64,
-    /// Its term.
+    /// The term of that entry.
     pub term: u64,
-    /// The members as of that entry.
+    /// The Raft membership as of that entry.
     pub conf_state: ConfState,
     /// The revision of the state.
     pub revision: u64,
@@ -39,25 +39,25 @@ pub struct Mark {
 pub struct Record {
     /// The object's revision.
     pub revision: u64,
-    /// The object's bytes.
+    /// The serialized object.
     pub body: Bytes,
 }
 
 /// A checkpoint that was read and verified.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Checkpoint {
-    /// Where in history it stands.
+    /// The checkpoint's position in the Raft log.
     pub mark: Mark,
     /// Every object, in the order in which they were written.
     pub records: Vec<Record>,
 }
 
-/// Where checkpoints are kept. The newest two stay, older ones are removed.
+/// Storage for checkpoints. The newest two are kept and older ones are removed.
 pub trait Checkpoints: Send + fmt::Debug {
-    /// Writes a checkpoint; on return it is durable and verified. `bytes` is the size of all objects.
+    /// Writes a checkpoint, which is durable and verified on return. `bytes` is the total size of the objects.
     ///
     /// # Errors
-    /// [`CheckpointError`]; what was there before is untouched.
+    /// [`CheckpointError`]; existing checkpoints are left untouched.
     fn write(
         &mut self,
         mark: &Mark,
@@ -65,76 +65,74 @@ pub trait Checkpoints: Send + fmt::Debug {
         records: &mut dyn Iterator<Item = Record>,
     ) -> Result<(), CheckpointError>;
 
-    /// Reads the newest checkpoint that verifies; nothing if there is none. One that doesn't is
-    /// set aside.
+    /// Reads the newest checkpoint that passes verification, if any. Damaged ones are moved aside.
     ///
     /// # Errors
-    /// [`CheckpointError`] if the directory can't be read.
+    /// [`CheckpointError`] if the directory cannot be read.
     fn load(&mut self) -> Result<Option<Checkpoint>, CheckpointError>;
 
-    /// Whether something is left from before checkpoints were encrypted.
+    /// Whether any unencrypted checkpoint from an older version remains.
     ///
     /// # Errors
-    /// [`CheckpointError`] if the directory can't be read.
+    /// [`CheckpointError`] if the directory cannot be read.
     fn holds_plain(&self) -> Result<bool, CheckpointError>;
 }
 
 /// Why a checkpoint could not be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
-    /// The disk has not enough space to try.
+    /// There is not enough free disk space to start.
     #[error(
         "the disk is too full for a checkpoint: {needed_bytes} bytes needed, {free_bytes} free"
     )]
     NoSpace {
-        /// An upper bound of what it takes.
+        /// Upper estimate of the checkpoint's size.
         needed_bytes: u64,
-        /// What there is.
+        /// Free space on the disk.
         free_bytes: u64,
     },
-    /// A file or directory could not be made, listed, synced, renamed or removed.
+    /// A file or directory could not be created, listed, synced, renamed or removed.
     #[error("{step} {}", path.display())]
     Files {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// On what.
+        /// The affected file or directory.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The database refused.
+    /// A sled operation failed.
     #[error("{step} the checkpoint's database")]
     Database {
-        /// What was tried.
+        /// The operation that failed.
         step: &'static str,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: sled::Error,
     },
-    /// The database broke down: that is how it reports damage.
+    /// sled panicked, which is how it reports corruption.
     #[error("the checkpoint's database panicked: {0}")]
     Panicked(String),
-    /// What was read is not what was written.
-    #[error("the checkpoint does not verify: {0}")]
+    /// The data read back differs from what was written.
+    #[error("checkpoint verification failed: {0}")]
     Damaged(&'static str),
-    /// It was encrypted with another key.
+    /// The checkpoint was encrypted with a different key.
     #[error(transparent)]
     Key(#[from] WrongKey),
-    /// No thread could be started to work on it.
+    /// The checkpoint's worker thread could not be started.
     #[error("start a thread for the checkpoint")]
     Thread(#[source] io::Error),
 }
 
-/// Checkpoints in memory, for tests and the simulator. Clones share them, as processes share a
-/// disk.
+/// In-memory checkpoints for tests and the simulator. Clones share them, as processes share a disk.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryCheckpoints {
     kept: Arc<Mutex<Vec<Checkpoint>>>,
 }
 
 impl MemoryCheckpoints {
-    /// Spoils the newest one: the next load takes the one before.
+    /// Simulates damage to the newest checkpoint: the next load returns the previous one.
     pub fn spoil_newest(&self) {
         self.kept
             .lock()
@@ -142,7 +140,7 @@ impl MemoryCheckpoints {
             .pop();
     }
 
-    /// The indexes of those kept, oldest first.
+    /// The log indexes of the stored checkpoints, oldest first.
     #[must_use]
     pub fn indexes(&self) -> Vec<u64> {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -179,7 +177,7 @@ impl Checkpoints for MemoryCheckpoints {
             .cloned())
     }
 
-    /// Memory is no disk.
+    /// Always false: nothing is stored on disk.
     fn holds_plain(&self) -> Result<bool, CheckpointError> {
         Ok(false)
     }

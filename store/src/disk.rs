@@ -1,7 +1,8 @@
-//! The one narrow door to the disk for everything that must survive a crash (step 6 of the walk).
+//! The narrow file system interface for all data that must survive a crash.
 //!
-//! Two implementations: [`RealDisk`] and [`MemoryDisk`], which tears, loses, fills and stalls on
-//! demand. Code behind this door must never touch `std::fs` directly, or the simulator is blind.
+//! It has two implementations: [`RealDisk`], and [`MemoryDisk`], which simulates torn writes, lost writes, a full disk
+//! and stalls. Code that uses this interface must never call `std::fs` directly, because the simulator would not see
+//! it.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -16,21 +17,21 @@ mod memory;
 
 pub use memory::MemoryDisk;
 
-/// Zeros are written and synced in slices of this size, so that preparing a file never queues
-/// more than this much in front of somebody else's fdatasync.
+/// Zeros are synced after each slice of this size, so that preallocating a file never queues more than this ahead of
+/// another thread's fdatasync.
 const ZERO_SLICE_BYTES: u64 = 1 << 20;
-/// Zeros in one write. Linux caches a file in folios as large as the writes that made them, and each later write and
-/// sync walks over its whole folio.
+/// Size of one write of zeros. Kept small: Linux caches a file in folios as large as the writes that created them, and
+/// each later write and sync processes its whole folio.
 const ZERO_WRITE_BYTES: usize = 16 << 10;
 
-/// A file system, as far as durable storage needs one. Paths are below one data directory.
+/// The file system operations that durable storage needs. All paths are under one data directory.
 pub trait Disk: Send + Sync + fmt::Debug {
-    /// Makes a new file of `len` zero bytes that are really written and synced, so that later
-    /// writes inside it need no space and no file-system journal. Leaves nothing on failure.
-    /// The name is durable only after [`Disk::sync_dir`].
+    /// Creates a file of `len` zero bytes that are actually written and synced, so that later writes within it need
+    /// neither new space nor the file system's journal. Leaves no file on failure. The name is durable only after
+    /// [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// The file exists, or the file system failed; `StorageFull` if there is no space.
+    /// The file exists or an I/O error occurred; `StorageFull` if there is no space.
     fn create(&self, path: &Path, len: u64) -> io::Result<Arc<dyn DiskFile>>;
 
     /// Opens an existing file for reading and writing.
@@ -39,78 +40,77 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// The file does not exist or cannot be opened.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Gives a file another name, replacing what had it. Durable after [`Disk::sync_dir`].
+    /// Renames a file, replacing any file at `to`. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// The names of the files in a directory, in no order; none if it does not exist.
+    /// The file names in a directory, in no particular order; empty if the directory does not exist.
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Makes a directory and those above it; they are durable when this returns. Other users cannot
-    /// look into it, also if it was there.
+    /// Durably creates a directory and its parents. Makes it inaccessible to other users, even if it already existed.
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable (fsync of the directory).
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Keeps other processes from locking the same path, until the guard is dropped.
+    /// Takes an exclusive inter-process lock on `path`, held until the guard is dropped.
     ///
     /// # Errors
-    /// `WouldBlock` if another has it, or the file system failed.
+    /// `WouldBlock` if another process holds it, or any I/O error.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
 
-    /// Bytes that this process may still use on the file system of `dir`.
+    /// The free space available to this process on the file system of `dir`.
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
 }
 
 /// An open file of fixed length.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// The length in bytes.
+    /// The file's length in bytes.
     ///
     /// # Errors
-    /// The file system failed.
+    /// Any I/O error.
     fn len_bytes(&self) -> io::Result<u64>;
 
-    /// Fills `buffer` from `offset`.
+    /// Fills `buffer` with the bytes at `offset`.
     ///
     /// # Errors
-    /// The file ends first, or the file system failed.
+    /// The file is too short, or any I/O error.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()>;
 
-    /// Writes all of `bytes` at `offset`; they survive a power loss only after `sync_data`.
+    /// Writes all of `bytes` at `offset`. They survive a power loss only after `sync_data`.
     ///
     /// # Errors
-    /// The file system failed; any part of the bytes may have been written.
+    /// Any I/O error; any part of the bytes may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
-    /// Waits until everything written is on the medium (fdatasync).
+    /// Waits until all written data is on stable storage (fdatasync).
     ///
     /// # Errors
-    /// The file system failed; any part of what was unsynced may be lost.
+    /// Any I/O error; any part of the unsynced data may be lost.
     fn sync_data(&self) -> io::Result<()>;
 }
 
-/// The file system of the operating system.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -157,7 +157,7 @@ impl Disk for RealDisk {
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
         private::make_dir(dir)?;
-        // Each new directory is a name in the one above it.
+        // Sync the parents too, since they hold the entries of the new directories.
         for above in dir.ancestors().take(3).filter(|path| path.is_dir()) {
             self.sync_dir(above)?;
         }

@@ -1,12 +1,12 @@
-//! Makes a state durable and replicated. Knows `engine`, and nothing of HTTP.
+//! Makes the cluster state durable and replicated. Depends on `engine` and contains no HTTP.
 //!
-//! | module | what |
+//! | module | purpose |
 //! |---|---|
-//! | [`Store`] | the one door for writes |
-//! | [`watch`] | the one door for facts |
+//! | [`Store`] | the only entry point for writes |
+//! | [`watch`] | the only source of change notifications |
 //! | [`raft`], [`snapshot`], [`members`] | replication |
 //! | [`log`], [`checkpoint`], [`disk`], [`replay`] | durability |
-//! | [`seal`], [`private`] | encryption and permissions of the files |
+//! | [`seal`], [`private`] | file encryption and permissions |
 
 pub mod checkpoint;
 pub mod disk;

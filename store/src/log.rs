@@ -1,13 +1,15 @@
-//! The raft log on disk (step 6 of the walk): entries and hard state in pre-written segments, one
-//! frame and one fdatasync for each group, one writer.
+//! The on-disk Raft log: entries and hard state in preallocated segments. It has a single writer, which uses one frame
+//! and one fdatasync per group of entries.
 //!
-//! - `frame`: the unit that is there wholly or not at all; - `segment`: files, written in advance
-//!   and recycled; - `tail`: what is known without reading; - `recover`: reading it all at start;
-//! - `view`: what raft reads.
+//! - `frame`: the atomic unit of writing;
+//! - `segment`: the preallocated, recycled files;
+//! - `tail`: the in-memory index;
+//! - `recover`: the scan at startup;
+//! - `view`: the read interface for Raft.
 //!
-//! What [`Log::append`] returned for survives a power loss. An append that did not return may
-//! leave a torn frame at the end, which is cut at the next start; damage anywhere else stops the
-//! start, since acknowledged writes may be missing.
+//! Once [`Log::append`] returns, its data survives a power loss. An interrupted append may leave a torn frame at the
+//! end, which is discarded at the next startup. Damage anywhere else prevents startup, since acknowledged writes may be
+//! missing.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -39,26 +41,27 @@ use frame::{Codec, FrameBuilder};
 use segment::{Pool, Segment};
 use tail::Place;
 
-/// Entries are grouped into frames of about this size; a longer batch takes several syncs.
+/// Entries are grouped into frames of about this size. A larger batch takes several syncs.
 const FRAME_PAYLOAD_BYTES_MAX: usize = 2 << 20;
-/// The largest entry: it must fit into one segment, with what begins a segment.
+/// Maximum size of an entry. It must fit into one segment together with the base and hard state that start each
+/// segment.
 pub const ENTRY_BYTES_MAX: usize = 6 << 20;
-/// A frame buffer beyond this is given back after use.
+/// A frame buffer larger than this is freed after use.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
 
-/// Where the log begins: everything up to `index` is in a checkpoint.
+/// The start of the log. All entries up to `index` are in a checkpoint.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Base {
-    /// The last index that is not in the log.
+    /// The index of the last entry before the log's first.
     pub index: u64,
-    /// Its term.
+    /// The term of that entry.
     pub term: u64,
-    /// The members as of `index`.
+    /// The Raft membership as of `index`.
     pub conf_state: ConfState,
 }
 
 impl Base {
-    /// A log that continues what a mark describes.
+    /// The base of a log that continues after the checkpoint described by `mark`.
     #[must_use]
     pub fn at(mark: &Mark) -> Self {
         Self {
@@ -69,12 +72,12 @@ impl Base {
     }
 }
 
-/// What one append makes durable, all together.
+/// The hard state and entries that one append makes durable.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,
-    /// Entries without a gap; they replace whatever stands at their indexes and behind.
+    /// Consecutive entries. They replace any existing entries from their first index onward.
     pub entries: Vec<Entry>,
 }
 
@@ -85,7 +88,7 @@ impl Batch {
         self.hard_state.is_none() && self.entries.is_empty()
     }
 
-    /// Adds what came later.
+    /// Merges a later batch into this one. Its hard state and overlapping entries take precedence.
     pub fn merge(&mut self, later: Self) {
         if later.hard_state.is_some() {
             self.hard_state = later.hard_state;
@@ -103,7 +106,7 @@ impl Batch {
     }
 }
 
-/// The writer of the log; there is one.
+/// The single writer of the log.
 #[derive(Debug)]
 pub struct Log {
     view: LogView,
@@ -111,22 +114,22 @@ pub struct Log {
     offset: u64,
     next_number: u64,
     codec: Codec,
-    /// Segments before the active one, with the last index that each held when it was left.
+    /// The segments before the active one, each with the highest index that it held when it was closed.
     full: Vec<(Arc<Segment>, u64)>,
     /// The highest index written to the active segment.
     active_last: u64,
-    /// As of the last durable frame, as is the base. Raft and others may know of newer ones already.
+    /// The hard state as of the last durable frame, like `base`. Raft may already have newer values.
     hard_state: HardState,
     base: Base,
     builder: FrameBuilder,
 }
 
 impl Log {
-    /// Opens the log in `dir`, or makes one that begins at `fresh` if there is none.
+    /// Opens the log in `dir`, or creates one that starts at `fresh` if none exists.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] if something is wrong that a torn last write doesn't explain,
-    /// [`LogError::Key`] if it was encrypted with another key; any other if the disk fails.
+    /// [`LogError::Damaged`] for damage other than a torn last write, [`LogError::Key`] if the log was encrypted with a
+    /// different key, and other variants for I/O errors.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -169,8 +172,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Readies a segment to go on in, so that the one that is not encrypted ends here. If there is no
-    /// space for another, it ends later.
+    /// Prepares a spare segment so that the next write leaves the unencrypted active segment. If there is no space for
+    /// one, the switch happens later.
     fn prepare_to_leave(&self) {
         let pool = self.view.pool();
         while pool.spare_bytes() == 0 {
@@ -178,33 +181,33 @@ impl Log {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(err) => {
-                    tracing::warn!(%err, "the raft log goes on in a segment that is not encrypted");
+                    tracing::warn!(%err, "cannot create a new raft log segment; continuing in a legacy unencrypted one");
                     return;
                 }
             }
         }
     }
 
-    /// The last index that may stand in the log without encryption. A checkpoint there lets the log
-    /// be cut behind it.
+    /// The last index that may be stored unencrypted, if any. A checkpoint at that index lets the unencrypted segments
+    /// be removed.
     #[must_use]
     pub fn plain_until(&self) -> Option<u64> {
         let full = self.full.iter().any(|(segment, _)| segment.plain);
         (full || self.active.plain).then(|| self.view.last())
     }
 
-    /// What raft and others read.
+    /// A read handle to the log, for Raft and other readers.
     #[must_use]
     pub fn view(&self) -> LogView {
         self.view.clone()
     }
 
-    /// Makes a batch durable and empties it as it does. After [`LogError::NoSpace`] it holds what is
-    /// left to write: appended again, it goes on from there, however often it finds no space.
+    /// Makes `batch` durable, removing from it what has been written. After [`LogError::NoSpace`] it holds the
+    /// unwritten remainder, so the call can be retried any number of times.
     ///
     /// # Errors
-    /// [`LogError::NoSpace`] if no segment is left, [`LogError::Write`] if the disk failed: the
-    /// log's state on disk is then unknown and the process must end.
+    /// [`LogError::NoSpace`] if no segment is left. [`LogError::Write`] if the disk failed: the on-disk state is then
+    /// unknown and the process must exit.
     pub fn append(&mut self, batch: &mut Batch) -> Result<(), LogError> {
         while !batch.is_empty() {
             let count = group_len(&batch.entries);
@@ -216,8 +219,8 @@ impl Log {
         Ok(())
     }
 
-    /// Notes durably that the log begins behind `base`, and frees the segments that hold nothing
-    /// else. Entries behind `base` stay if they continue it and are dropped otherwise.
+    /// Durably records that the log starts after `base`, and frees the segments that hold only older entries. Later
+    /// entries are kept if they continue `base`, and dropped otherwise.
     ///
     /// # Errors
     /// As for [`Log::append`].
@@ -225,8 +228,7 @@ impl Log {
         self.replace(base, None)
     }
 
-    /// [`Log::rebase`] with a hard state that becomes durable in the same moment: no term in the
-    /// log may be above the one that raft knows.
+    /// Like [`Log::rebase`], but atomically writes a hard state too: no term in the log may exceed Raft's current term.
     ///
     /// # Errors
     /// As for [`Log::append`].
@@ -241,8 +243,8 @@ impl Log {
         Ok(())
     }
 
-    /// Waits for space, at most `limit`: for a spare segment, or, if it was not a segment that was
-    /// missing, for whatever else the file system lacks.
+    /// Waits at most `limit` for a spare segment. If a spare already exists, the file system itself ran out of space,
+    /// so this just sleeps.
     pub fn wait_for_space(&self, limit: Duration) {
         let pool = self.view.pool();
         if pool.spare_bytes() == 0 {
@@ -269,7 +271,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes and syncs one frame; tells where it stands.
+    /// Writes and syncs one frame. Returns its offset and length.
     fn write_frame(
         &mut self,
         base: Option<&Base>,
@@ -283,7 +285,7 @@ impl Log {
             self.go_to_next_segment()?;
         }
         if self.offset == 0 {
-            // Each segment stands by itself: those before it may be gone.
+            // Start each segment with the base and hard state, because earlier segments may be removed.
             let (durable_base, durable) = (self.base.clone(), self.hard_state.clone());
             let (base, hard) = (base.unwrap_or(&durable_base), hard.unwrap_or(&durable));
             self.build(Some(base), Some(hard), group);
@@ -340,7 +342,7 @@ impl Log {
     }
 }
 
-/// How many of the entries go into the next frame: at least one.
+/// The number of `entries` that go into the next frame; at least one unless there are none.
 fn group_len(entries: &[Entry]) -> usize {
     let mut bytes = 0;
     let fitting = entries.iter().take_while(|entry| {
@@ -350,13 +352,13 @@ fn group_len(entries: &[Entry]) -> usize {
     fitting.count().max(1).min(entries.len())
 }
 
-/// The directory of the log below a store's directory.
+/// The log directory within a store's directory.
 #[must_use]
 pub fn dir_below(store: &Path) -> PathBuf {
     store.join("log")
 }
 
-/// Whether an error means that the disk is full, now.
+/// Whether `err` means that the disk is full or the quota is exceeded.
 pub(crate) fn is_no_space(err: &io::Error) -> bool {
     matches!(
         err.kind(),

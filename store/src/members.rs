@@ -1,5 +1,5 @@
-//! The servers of the cluster: who they are and where. Kept as entries of the ConfigMap
-//! `kube-system/skiff-servers`, so that the list is replicated like everything else.
+//! The list of the cluster's servers and their addresses. It is stored in the ConfigMap `kube-system/skiff-servers`, so
+//! that it is replicated like any other object.
 
 use std::collections::BTreeMap;
 
@@ -16,52 +16,52 @@ pub use format::{FORMAT, FORMAT_OLDEST, Formats, write_format};
 
 /// The namespace and name of the ConfigMap.
 const LIST: (&str, &str) = ("kube-system", "skiff-servers");
-/// An entry's name is this and the member's id.
+/// Prefix of a member's key in the ConfigMap; the member's id follows.
 pub const PREFIX: &str = "server-";
-/// The entry with the id that the next server gets.
+/// The ConfigMap key that holds the id for the next server.
 pub const NEXT_ID: &str = "next-id";
 
-/// One server.
+/// One server of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
-    /// Its id in the raft group; never given to another.
+    /// Its id in the Raft group; never reused.
     pub id: u64,
     /// Its name, unique in the cluster.
     pub name: String,
-    /// `HOST:PORT` at which the others and the clients reach it.
+    /// The `HOST:PORT` at which other servers and clients reach it.
     pub address: String,
-    /// The newest format of commands and snapshots that it understands.
+    /// The newest command and snapshot format that it supports.
     #[serde(default)]
     pub format: u16,
 }
 
-/// All servers by their ids.
+/// All servers, by id.
 pub type Members = BTreeMap<u64, Member>;
 
-/// Where the list is kept.
+/// The key of the ConfigMap that holds the list.
 #[must_use]
 pub fn key() -> Key {
     Key::new(Kind::ConfigMap, LIST.0, LIST.1)
 }
 
-/// The servers as a state lists them.
+/// The servers listed in `state`.
 #[must_use]
 pub fn of(state: &State) -> Members {
     List::read(state).members
 }
 
-/// The list as a state holds it, with what is needed to write it again.
+/// The stored server list, with what is needed to update it.
 #[derive(Clone, Debug, Default)]
 pub struct List {
-    /// The servers.
+    /// The listed servers.
     pub members: Members,
     next_id: u64,
     object: Option<Object>,
 }
 
 impl List {
-    /// Reads the list of a state; entries that nobody can read are passed over.
+    /// Reads the list from `state`, skipping malformed entries.
     #[must_use]
     pub fn read(state: &State) -> Self {
         let Some(object) = state.get(&key()) else {
@@ -85,14 +85,14 @@ impl List {
         list
     }
 
-    /// The revision of the list: a list with a higher one is newer. 0 if there is none.
+    /// The revision of the ConfigMap; 0 if it does not exist.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.object.as_ref().map_or(Revision(0), Object::revision)
     }
 
-    /// An id that no server ever had: above the counter, above every entry, and above every member
-    /// of the raft group, should somebody have deleted the list.
+    /// An id that no server has ever had. It is at least the stored counter, and above every listed id and every Raft
+    /// member's id, in case the list was deleted.
     #[must_use]
     pub fn next_id(&self, status: &RaftStatus) -> u64 {
         let known = self.members.keys().chain(&status.voters);
@@ -100,7 +100,7 @@ impl List {
         self.next_id.max(highest + 1)
     }
 
-    /// The guarded write that makes `members` the list; `None` if it is that already.
+    /// The guarded write that replaces the list with `members`; `None` if nothing would change.
     #[must_use]
     pub fn replace_by(self, members: &Members, stamper: &mut Stamper) -> Option<Write> {
         let highest = self.members.keys().chain(members.keys()).copied().max();
@@ -112,7 +112,7 @@ impl List {
         let mut data = Map::new();
         data.insert(NEXT_ID.to_owned(), next_id.to_string().into());
         for member in members.values() {
-            // A struct of plain texts and numbers always serialises.
+            // Serializing a struct of strings and numbers cannot fail.
             let entry = serde_json::to_string(member).unwrap_or_default();
             data.insert(format!("{PREFIX}{}", member.id), entry.into());
         }

@@ -1,24 +1,24 @@
-//! Directories and files of a server that only the user who runs it can look into.
+//! Creates directories and files that only the server's user can access.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-/// What the owner may do with a directory.
+/// Permissions of a private directory.
 const DIR_MODE: u32 = 0o700;
-/// What the owner may do with a file.
+/// Permissions of a private file.
 const FILE_MODE: u32 = 0o600;
-/// What everybody else may do.
+/// The permission bits for group and others.
 const OTHERS: u32 = 0o077;
-/// The mark of a directory that many users share, `/tmp` for one.
+/// The sticky bit, which marks a shared directory such as `/tmp`.
 const SHARED: u32 = 0o1000;
 
-/// Makes a directory that is closed to other users, or closes one that is there. One that cannot be
-/// closed is used all the same, with a warning: what a server keeps in it is closed by itself.
+/// Creates a directory with mode 0700, or restricts an existing one. If it cannot be restricted, it is used anyway with
+/// a warning, since the server's files in it are private themselves.
 ///
 /// # Errors
-/// The directory does not exist and cannot be made.
+/// The directory does not exist and cannot be created.
 pub fn make_dir(dir: &Path) -> io::Result<()> {
     if let Some(above) = dir.parent() {
         fs::create_dir_all(above)?;
@@ -30,34 +30,36 @@ pub fn make_dir(dir: &Path) -> io::Result<()> {
     }
     if let Err(err) = close(dir) {
         let dir = dir.display();
-        tracing::warn!(%err, "other users can look into {dir}; give a server a directory of its own");
+        tracing::warn!(%err, "{dir} is accessible to other users; give the server its own data directory");
     }
     Ok(())
 }
 
-/// Takes the rights of other users on a directory away.
+/// Removes all group and other permissions from a directory.
 fn close(dir: &Path) -> io::Result<()> {
     let mode = fs::metadata(dir)?.permissions().mode();
     if mode & OTHERS == 0 {
         return Ok(());
     }
     if mode & SHARED != 0 {
-        return Err(io::Error::other("many users share it"));
+        return Err(io::Error::other(
+            "it is a shared directory (sticky bit set)",
+        ));
     }
     fs::set_permissions(dir, Permissions::from_mode(DIR_MODE))
 }
 
-/// How a file is opened that other users cannot read if this makes it.
+/// Open options that give a newly created file mode 0600.
 pub fn open_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.mode(FILE_MODE);
     options
 }
 
-/// Writes a file of mode 0600 through a temporary name, so that it is never seen half written.
+/// Writes a file with mode 0600 via a temporary file and a rename, so that it is never seen half written.
 ///
 /// # Errors
-/// [`FileError`] if the directory cannot be written.
+/// [`FileError`] if the file cannot be written.
 pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".new");
@@ -73,19 +75,19 @@ pub fn write_secret(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     write().map_err(FileError::of("write", path))
 }
 
-/// Makes durable which files a directory has.
+/// Makes a directory's entries durable (fsync of the directory).
 ///
 /// # Errors
-/// [`FileError`] if the disk says no.
+/// [`FileError`] for any I/O error.
 pub fn sync_dir(dir: &Path) -> Result<(), FileError> {
     let sync = || fs::File::open(dir)?.sync_all();
     sync().map_err(FileError::of("sync", dir))
 }
 
-/// As [`make_dir`], with an error that names the directory.
+/// Like [`make_dir`], with an error that names the directory.
 ///
 /// # Errors
-/// [`FileError`] if the directory does not exist and cannot be made.
+/// [`FileError`] if the directory does not exist and cannot be created.
 pub fn make_private_dir(dir: &Path) -> Result<(), FileError> {
     make_dir(dir).map_err(FileError::of("create", dir))
 }
@@ -101,7 +103,7 @@ pub struct FileError {
 }
 
 impl FileError {
-    /// Makes the error of an action on a path.
+    /// Returns a closure for `map_err` that adds the action and the path to an I/O error.
     pub fn of(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self {
             action,

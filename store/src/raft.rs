@@ -1,18 +1,18 @@
-//! The replicated log at work (steps 6 and 7 of the walk): raft-rs, driven by threads that each do
+//! Raft replication of the log: raft-rs, driven by a set of threads that each do
 //! one thing.
 //!
 //! ```text
 //! propose ─▶ inbox ─▶ driver (owns RawNode, ticks) ─▶ writer (one fdatasync per group) ─▶ inbox
-//!                        │  ▲ messages                  └▶ outbound, what must be durable first
+//!                        │  ▲ messages                  └▶ outbound (messages sent after the sync)
 //!                        │  └───────────── peers ◀─ outbound
-//!                        └▶ applier (state, watchers, answers) ─▶ keeper (checkpoints, cuts log)
+//!                        └▶ applier (state, watchers, replies) ─▶ checkpointer (also truncates the log)
 //! ```
 //!
-//! - `node`: raft-rs without threads, clocks or disks; `driver`: its thread; `inbox`: the only way
-//!   to it; - `writer`, `applier`, `keeper`: the others; - `reads`: ReadIndex; - `admission`: how
-//!   much may be under way; - `packing`: commands in entries.
+//! - `node`: raft-rs without threads, clocks or disk I/O; `driver`: its thread; `inbox`: the driver's only input;
+//! - `writer`, `applier`, `checkpointer`: the other threads;
+//! - `reads`: ReadIndex; `admission`: limits on proposals in flight; `packing`: several commands per entry.
 //!
-//! The driver never waits for a disk or for an application of entries, so that ticks are never late.
+//! The driver never waits for the disk or for entries to be applied, so ticks are never late.
 
 use std::time::Duration;
 
@@ -46,31 +46,30 @@ pub(crate) use shared::Shared;
 pub(crate) use vital::{abort_on_fatal, spawn_vital};
 pub(crate) use writer::{Job, Step, Unfinished, Writer};
 
-/// One step of raft's clock.
+/// Duration of one Raft tick.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
-/// A follower campaigns after 10 to 20 ticks (0.5 to 1 s) without its leader.
+/// A follower starts an election after 10 to 20 ticks (0.5 to 1 s) without a message from its leader.
 const ELECTION_TICKS: usize = 10;
-/// A leader shows itself every 2 ticks.
+/// A leader sends heartbeats every 2 ticks.
 const HEARTBEAT_TICKS: usize = 2;
-/// Entries in one message to a peer: bounds what one lost message costs.
+/// Maximum size of the entries in one message to a peer. Limits the cost of a lost message.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
-/// Messages on their way to a peer before it answers. To a peer that is far behind raft sends them
-/// all in one turn, and the peer has to take them in: with hundreds of MiB, heartbeats were late on
-/// both sides and elections followed.
+/// Maximum number of unacknowledged messages per peer. Raft sends them all at once to a peer that is far behind;
+/// hundreds of MiB would delay heartbeats on both sides and trigger elections.
 const MESSAGES_IN_FLIGHT_MAX: usize = 16;
-/// Entries that were proposed and not yet committed; proposals beyond it are refused.
+/// Maximum size of proposed but uncommitted entries. Further proposals are refused.
 const UNCOMMITTED_BYTES_MAX: u64 = 64 << 20;
-/// Committed entries handed to the applier in one go.
+/// Maximum size of the committed entries passed to the applier at once.
 const COMMITTED_BYTES_MAX: u64 = 16 << 20;
 
-/// Where messages to other members go. There are none in a group of one.
+/// The transport for messages to other members. A single-member group sends none.
 pub trait Outbound: Send + Sync {
-    /// Sends messages, each to the member in its `to`, in order per member. Must not wait: what
-    /// cannot be queued is dropped, raft sends again.
+    /// Sends each message to the member in its `to` field, in order per member. Must not block: messages that cannot be
+    /// queued are dropped, and Raft resends them.
     fn send(&self, messages: Vec<Message>);
 }
 
-/// The outbound side of a group of one.
+/// The transport of a single-member group: drops all messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Alone;
 
@@ -83,7 +82,7 @@ impl Outbound for Alone {
     }
 }
 
-/// How a member sees its group.
+/// One member's view of its Raft group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
     /// This member's id.
@@ -100,26 +99,26 @@ pub struct RaftStatus {
     pub last_index: u64,
     /// The ids of the voting members.
     pub voters: Vec<u64>,
-    /// The ids of the members that only learn.
+    /// The ids of the learners (non-voting members).
     pub learners: Vec<u64>,
-    /// Whether a change of members is in its joint phase: the voters before and after it both have
-    /// to agree to everything.
+    /// Whether a membership change is in joint consensus, where every decision needs a quorum of both the old and the
+    /// new voters.
     pub changing: bool,
-    /// On the leader: how far each other member is.
+    /// On the leader: the replication progress of each other member.
     pub followers: Vec<FollowerStatus>,
-    /// Whether this member's disk has no space for more of the log than is made already: larger writes
-    /// are refused, and soon all are.
+    /// Whether this member's disk is too full to preallocate more log segments. Larger writes are refused, and soon all
+    /// writes.
     pub disk_full: bool,
 }
 
-/// How a leader sees another member.
+/// The leader's view of another member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerStatus {
     /// The member's id.
     pub member: u64,
-    /// The last index that it is known to have.
+    /// The last index known to be replicated to it.
     pub matched: u64,
-    /// Whether it was heard lately: within a quarter of a second for sure, within three quarters at most.
+    /// Whether it has responded recently. True if it did within the last 0.25 s, false if not for 0.75 s.
     pub active: bool,
     /// Whether it is being sent a snapshot.
     pub in_snapshot: bool,

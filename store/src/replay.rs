@@ -1,6 +1,5 @@
-//! The state at the very end of a stopped member's log: the newest checkpoint, and every entry
-//! behind it, committed or not. Whether those not known to be committed were acknowledged, nobody
-//! can tell any more; so they are kept.
+//! Rebuilds the state at the very end of a stopped member's log: the newest checkpoint plus every later entry,
+//! committed or not. Entries not known to be committed are included because they may have been acknowledged.
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChange, ConfChangeV2, ConfState, Entry, EntryType};
@@ -11,26 +10,26 @@ use crate::log::LogView;
 use crate::raft::unpack;
 use crate::snapshot::StateAt;
 
-/// Entries are read in portions of about this size.
+/// Entries are read in batches of about this size.
 const PORTION_BYTES: u64 = 8 << 20;
 
 /// Why a log cannot be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// raft-rs refused what the log says.
+    /// raft-rs rejected the log's content.
     #[error("read the raft log")]
     Raft(#[from] raft::Error),
     /// An entry of the log cannot be applied.
     #[error("entry {index} cannot be applied: {why}")]
     Entry {
-        /// Which one.
+        /// The entry's index.
         index: u64,
-        /// Why not.
+        /// The reason.
         why: String,
     },
 }
 
-/// The state as of the last entry.
+/// Applies all log entries after `at` and returns the resulting state.
 ///
 /// # Errors
 /// [`ReplayError`] if an entry cannot be read.
@@ -54,14 +53,18 @@ fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), R
         why,
     };
     if entry.index != at.mark.index + 1 {
-        return Err(unusable(format!("it follows entry {}", at.mark.index)));
+        return Err(unusable(format!(
+            "it does not directly follow the last applied entry {}",
+            at.mark.index
+        )));
     }
     (at.mark.index, at.mark.term) = (entry.index, entry.term);
     if entry.get_entry_type() != EntryType::EntryNormal {
         at.mark.conf_state = members.change(entry);
         return Ok(());
     }
-    let commands = unpack(&entry.data).ok_or_else(|| unusable("it is not commands".into()))?;
+    let commands =
+        unpack(&entry.data).ok_or_else(|| unusable("its data is not a list of commands".into()))?;
     for command in commands {
         let command = Command::decode(command).map_err(|err| unusable(err.to_string()))?;
         at.state.apply(&command);
@@ -69,7 +72,7 @@ fn apply(at: &mut StateAt, entry: &Entry, members: &mut Members) -> Result<(), R
     Ok(())
 }
 
-/// raft-rs itself, asked only what changes of members come to.
+/// A raft-rs node used only to compute the result of membership changes.
 struct Members(RawNode<LogView>);
 
 impl Members {
@@ -83,7 +86,7 @@ impl Members {
         Ok(Self(RawNode::new(&config, view.clone(), &logger)?))
     }
 
-    /// The members behind a change. One that raft refuses is skipped, as every member does.
+    /// The membership after the change in `entry`. A change that Raft rejects is skipped, as on every member.
     fn change(&mut self, entry: &Entry) -> ConfState {
         let changed = match entry.get_entry_type() {
             EntryType::EntryNormal => None,

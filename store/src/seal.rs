@@ -1,9 +1,8 @@
-//! Encryption of what a server keeps on disk: AES-256-GCM under keys that are derived from one
-//! secret.
+//! Encryption at rest: AES-256-GCM with keys derived from one secret.
 //!
-//! A key is derived for each purpose and salt (HKDF-SHA256), and encrypts each number once. Whoever
-//! begins to write draws a new salt, so nothing depends on what was written before: after a crash,
-//! a cut or a copied disk, no key meets the same nonce with other bytes.
+//! A key is derived per purpose and salt (HKDF-SHA256), and each number is used as its nonce only once. Every writer
+//! starts with a fresh salt, so safety does not depend on earlier writes: no nonce is reused with the same key after a
+//! crash, a truncation or a disk copy.
 
 use std::fmt;
 use std::io;
@@ -16,17 +15,17 @@ mod key;
 
 pub use key::{KeyError, StorageKey, WrongKey};
 
-/// What encrypted bytes are longer than plain ones.
+/// Size of the authentication tag that encryption appends.
 pub const TAG_BYTES: usize = 16;
-/// Enough for never drawing the same one twice.
+/// Size of a salt; large enough that random salts never collide.
 pub const SALT_BYTES: usize = 16;
-/// Tells a key from others without telling anything about it.
+/// Size of a key id, which identifies a key without revealing anything about it.
 const ID_BYTES: usize = 8;
 
-/// Random bytes that make a key of their own out of the secret; no secret themselves.
+/// Random, non-secret bytes that select one of the keys derived from the secret.
 pub type Salt = [u8; SALT_BYTES];
 
-/// What a key is for: with the same salt, each purpose has another one.
+/// What a derived key is used for. The same salt gives a different key for each purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// One frame of the raft log.
@@ -47,7 +46,7 @@ impl Purpose {
     }
 }
 
-/// What keys are derived from.
+/// The master secret from which keys are derived.
 #[derive(Clone)]
 pub struct Secret(Prk);
 
@@ -58,59 +57,59 @@ impl fmt::Debug for Secret {
 }
 
 impl Secret {
-    /// A secret out of bytes that nobody can guess.
+    /// Creates a secret from unguessable `bytes`.
     pub fn new(bytes: &[u8]) -> Self {
         Self(Extract::new(HKDF_SHA256, b"skiff at rest").extract(bytes))
     }
 
-    /// The name of the secret, in hex.
-    #[expect(clippy::expect_used, reason = "HKDF refuses only far longer keys")]
+    /// The secret's public id, in hex.
+    #[expect(clippy::expect_used, reason = "HKDF fails only for far longer outputs")]
     pub fn id(&self) -> String {
         let mut bytes = [0; 32];
         let expanded = self.0.expand(&[b"id"], HKDF_SHA256);
         let filled = expanded.and_then(|expanded| expanded.fill(&mut bytes));
-        filled.expect("32 bytes are asked for");
+        filled.expect("HKDF can produce 32 bytes");
         hex::encode(bytes.get(..ID_BYTES).unwrap_or_default())
     }
 
-    /// The key for one purpose and salt.
-    #[expect(clippy::expect_used, reason = "HKDF refuses only far longer keys")]
+    /// Derives the key for one purpose and salt.
+    #[expect(clippy::expect_used, reason = "HKDF fails only for far longer outputs")]
     pub fn sealer(&self, purpose: Purpose, salt: &Salt) -> Sealer {
         let info = [purpose.word(), salt.as_slice()];
         let key = self.0.expand(&info, &AES_256_GCM);
-        let key = key.expect("32 bytes are asked for");
+        let key = key.expect("HKDF can produce 32 bytes");
         Sealer(LessSafeKey::new(UnboundKey::from(key)))
     }
 }
 
-/// Fills a buffer with bytes that nobody can guess.
+/// Fills a buffer with cryptographically secure random bytes.
 ///
 /// # Errors
-/// The system has none.
+/// The system's random number generator failed.
 pub fn random(bytes: &mut [u8]) -> io::Result<()> {
     let filled = SystemRandom::new().fill(bytes);
-    filled.map_err(|_| io::Error::other("the system has no random bytes"))
+    filled.map_err(|_| io::Error::other("the system's random number generator failed"))
 }
 
-/// Encrypts and decrypts with one key. Who encrypts uses each number once.
+/// Encrypts and decrypts with one key. The caller must never encrypt twice with the same number (nonce).
 #[derive(Debug)]
 pub struct Sealer(LessSafeKey);
 
 impl Sealer {
-    /// Encrypts what stands in `bytes` from `from` on, which gets longer by [`TAG_BYTES`].
+    /// Encrypts `bytes[from..]` in place and appends a tag of [`TAG_BYTES`] bytes.
     #[expect(
         clippy::expect_used,
-        reason = "AES-GCM refuses only more than 64 GiB at once"
+        reason = "AES-GCM fails only for inputs over 64 GiB"
     )]
     pub fn seal(&self, number: u64, bytes: &mut Vec<u8>, from: usize) {
         let open = bytes.get_mut(from..).unwrap_or_default();
         let tag = self
             .0
             .seal_in_place_separate_tag(nonce(number), Aad::empty(), open);
-        bytes.extend_from_slice(tag.expect("a buffer in memory").as_ref());
+        bytes.extend_from_slice(tag.expect("the buffer is smaller than 64 GiB").as_ref());
     }
 
-    /// Decrypts what was encrypted with the same number; nothing if a bit of it is another.
+    /// Decrypts data that was encrypted with the same `number`; `None` if authentication fails.
     pub fn open(&self, number: u64, sealed: &[u8]) -> Option<Vec<u8>> {
         let mut bytes = sealed.to_vec();
         let opened = self

@@ -1,9 +1,9 @@
-//! A whole state in pieces: what a leader streams to a member that is too far behind, and what a
-//! backup file holds.
+//! The stream format of a whole state. A leader sends it to a member that is too far behind, and backup files contain
+//! it.
 //!
-//! A row of frames, each `length u32 | crc32 u32 | kind u8 | payload`, little-endian: one with the
-//! [`Mark`], then objects in the order of their keys, at last one that counts them. Each frame can
-//! be checked by itself, so a broken stream goes on behind the last good frame.
+//! It is a sequence of frames, each `length u32 | crc32 u32 | kind u8 | payload`, little-endian. The first holds the
+//! [`Mark`], the next ones hold the objects in key order, and the last holds the object count. Each frame can be
+//! verified on its own, so an interrupted transfer resumes after the last good frame.
 
 use bytes::Bytes;
 use skiff_api::{Malformed, Object, Revision};
@@ -11,28 +11,28 @@ use skiff_engine::State;
 
 use crate::checkpoint::{Mark, Record, mark};
 
-/// Frames of objects are about this long: a fraction of a millisecond of work.
+/// Approximate size of a frame of objects: a fraction of a millisecond of work.
 const FRAME_BYTES: usize = 256 << 10;
-/// A longer frame is not one: the largest object is far smaller.
+/// Maximum frame size. A larger frame is treated as damaged, since the largest object is far smaller.
 pub const FRAME_BYTES_MAX: usize = 16 << 20;
-/// What stands before a frame's payload: its length, its checksum.
+/// Size of a frame's header: length and checksum.
 pub const HEAD_BYTES: usize = 8;
 
 const MARK: u8 = 1;
 const OBJECTS: u8 = 2;
 const END: u8 = 3;
 
-/// A state, and where in history it stands.
+/// A state with its position in the Raft log.
 #[derive(Clone, Debug, Default)]
 pub struct StateAt {
-    /// Where it stands.
+    /// The position in the log.
     pub mark: Mark,
     /// The objects.
     pub state: State,
 }
 
 impl StateAt {
-    /// The objects as a checkpoint keeps them.
+    /// The objects as checkpoint records.
     pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
         self.state.objects().map(|object| Record {
             revision: object.revision().0,
@@ -40,7 +40,7 @@ impl StateAt {
         })
     }
 
-    /// The size of all objects.
+    /// The total size of all objects.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         let bodies = self
@@ -50,7 +50,7 @@ impl StateAt {
         bodies.sum()
     }
 
-    /// Everything as frames, whole ones, in order. The same state makes the same frames.
+    /// Encodes the state as a sequence of whole frames. The same state always gives the same frames.
     pub fn frames(&self) -> impl Iterator<Item = Bytes> + Send + use<> {
         let mut at = Some(Place::Mark);
         let this = self.clone();
@@ -110,24 +110,24 @@ fn seal(kind: u8, payload: &[u8]) -> Bytes {
     frame.into()
 }
 
-/// Why frames are not a state.
+/// Why a snapshot stream could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// A frame's checksum or form is wrong.
+    /// A frame has a wrong checksum or is malformed.
     #[error("frame {frame} is damaged")]
     Damaged {
-        /// Which one, from 0.
+        /// The frame's number, counted from 0.
         frame: u64,
     },
-    /// The end is missing, or objects are.
-    #[error("the snapshot is not complete")]
+    /// The final frame or some objects are missing.
+    #[error("the snapshot is incomplete")]
     Incomplete,
-    /// An object is not one.
-    #[error("it holds an object that this version cannot read")]
+    /// An object cannot be parsed.
+    #[error("the snapshot contains an object that this version cannot read")]
     Object(#[source] Malformed),
 }
 
-/// Puts frames together again.
+/// Reassembles a state from a stream of frames.
 #[derive(Debug, Default)]
 pub struct Assembly {
     unread: Vec<u8>,
@@ -138,27 +138,27 @@ pub struct Assembly {
 }
 
 impl Assembly {
-    /// How many whole frames were taken: where a broken stream has to go on.
+    /// The number of whole frames received, which is where an interrupted transfer resumes.
     #[must_use]
     pub const fn frames(&self) -> u64 {
         self.frames
     }
 
-    /// Where the state stands, once the first frame is there.
+    /// The state's position in the log, once the first frame has arrived.
     #[must_use]
     pub const fn mark(&self) -> Option<&Mark> {
         self.mark.as_ref()
     }
 
-    /// Forgets a part of a frame: the stream goes on with a whole one.
+    /// Discards a partly received frame, so that the stream can resume at a frame boundary.
     pub fn resume(&mut self) {
         self.unread.clear();
     }
 
-    /// Takes bytes, in order, however they were cut.
+    /// Adds the next bytes of the stream, which may be split anywhere.
     ///
     /// # Errors
-    /// [`SnapshotError`]; nothing of the assembly can be used then.
+    /// [`SnapshotError`]; the assembly is unusable afterwards.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.unread.extend_from_slice(bytes);
         let mut at = 0;
@@ -171,7 +171,7 @@ impl Assembly {
         Ok(())
     }
 
-    /// The state, once every frame was taken.
+    /// Returns the state, once all frames have been received.
     ///
     /// # Errors
     /// [`SnapshotError::Incomplete`] if some are missing.
@@ -197,7 +197,7 @@ impl Assembly {
         SnapshotError::Damaged { frame: self.frames }
     }
 
-    /// The length of the frame that begins at `at`, if all of it is there.
+    /// The length of the frame that starts at `at`, if it has been received completely.
     fn whole_frame(&self, at: usize) -> Result<Option<usize>, SnapshotError> {
         let rest = self.unread.get(at..).unwrap_or_default();
         let Some((len, _)) = rest.split_first_chunk::<4>() else {

@@ -1,5 +1,4 @@
-//! The replicated store: the one door through which everything else changes the state (step 5 of
-//! the walk) and from which it reads it.
+//! The replicated store: the only interface through which the state is written and read.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -30,69 +29,69 @@ pub mod open;
 pub use error::{OpenError, ProposeError, ReadError};
 pub use group::{ChangeError, MemberChange, TransferError};
 
-/// The store, below a server's data directory.
+/// The store's directory, relative to a server's data directory.
 pub const DIR: &str = "db";
-/// Writes proposed together go as commands of about this size: an entry of the log stays short,
-/// and each write succeeds or conflicts by itself anyway.
+/// A batch of writes is split into commands of about this size, which keeps log entries small. Each write succeeds or
+/// conflicts independently anyway.
 const COMMAND_BYTES: usize = 1 << 20;
-/// Bytes of one batch under way at a time: the writes of others have room beside them.
+/// Maximum bytes of one batch in flight at a time, which leaves capacity for other writers.
 const PART_BYTES: usize = 16 << 20;
-/// One write at most, in bytes.
+/// Maximum size of a single write, in bytes.
 pub const WRITE_BYTES: usize = ENTRY_BYTES_MAX - COMMAND_BYTES;
-/// Bytes of log after which a checkpoint is taken, or as many as the last one had if that is more. A
-/// start replays at most about twice as much.
+/// Minimum bytes of log between checkpoints; a large state has a proportionally longer interval. Startup replays at
+/// most about two intervals.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-/// Reads that may wait for an answer at once; one more is the caller's 429.
+/// Maximum number of concurrent linearizable reads. Further ones fail, and the API responds with 429.
 const READERS_MAX: usize = 4096;
-/// How long a read waits until what it has to see is applied here: another server may be faster.
+/// How long a read waits for this member to apply the required index. After that, the client should try another server.
 const APPLIED_MAX: Duration = Duration::from_secs(5);
 
-/// Called on the apply thread, in order, after the new state can be read and before proposers are
-/// answered. It must be quick: everything behind it waits. At start it is also called for what is
-/// replayed from the log behind the newest checkpoint.
+/// Callback on the apply thread, called in order, after the new state is published and before proposers get their
+/// replies. It must be fast, because it blocks further applies. At startup it is also called for the entries replayed
+/// after the newest checkpoint.
 pub type OnApplied = Box<dyn FnMut(&State, News<'_>) + Send>;
 
-/// How the state came to be what it is.
+/// How the state has changed since the last notification.
 #[derive(Clone, Copy, Debug)]
 pub enum News<'a> {
-    /// By these changes, in order.
+    /// These changes were applied, in order.
     Changes(&'a [Change]),
-    /// A snapshot took its place: what changed in between is not known.
+    /// A snapshot replaced the state; the individual changes are unknown.
     Restored,
 }
 
-/// What a store needs to know.
+/// The configuration of a store.
 pub struct StoreConfig {
-    /// The directory that holds everything; one store at a time.
+    /// The store's directory. Only one store may use it at a time.
     pub dir: PathBuf,
-    /// This member's id in its raft group; not 0, and never used again after the member was lost.
+    /// This member's id in its Raft group. Must not be 0, and must never be reused after the member is lost.
     pub member: u64,
-    /// The voting members of a group that is founded; not looked at once there is a log.
+    /// The initial voters of a new group. Ignored once a log exists.
     pub founders: Vec<u64>,
-    /// Where the log lives.
+    /// The file system for the log.
     pub disk: Arc<dyn Disk>,
-    /// What encrypts the log.
+    /// The key that encrypts the log.
     pub key: StorageKey,
-    /// Where checkpoints live.
+    /// The storage for checkpoints.
     pub checkpoints: Box<dyn Checkpoints>,
-    /// Bytes of log between checkpoints, at least: a large state is written less often.
+    /// Minimum bytes of log between checkpoints. A large state is checkpointed less often.
     pub checkpoint_bytes: u64,
-    /// The way to the other members.
+    /// The transport to the other members.
     pub outbound: Arc<dyn Outbound>,
-    /// What to do when the store cannot go on; by default the process is aborted.
+    /// Called when the store cannot continue. The default aborts the process.
     pub on_fatal: OnFatal,
-    /// For simulations: what election time-outs are made from, instead of chance.
+    /// For simulations: a seed that makes election timeouts deterministic.
     pub elections: Option<ElectionSeed>,
-    /// One step of Raft's clock. Heartbeats and election timeouts are multiples of it.
+    /// Duration of one Raft tick. Heartbeat intervals and election timeouts are multiples of it.
     pub tick: std::time::Duration,
 }
 
 impl StoreConfig {
-    /// The store of the server with this data directory, with the storage key in a file, or in the
-    /// directory itself.
+    /// The configuration for a server's data directory. The storage key is read from `key_file`, or by default from the
+    /// data directory.
     ///
     /// # Errors
-    /// [`OpenError::Key`] if there is a store and no key for it, or another one fails.
+    /// [`OpenError::Key`] if the key is missing for an existing store, or cannot be read or created.
     pub fn of_server(
         data_dir: &Path,
         member: u64,
@@ -104,7 +103,7 @@ impl StoreConfig {
         Ok(Self::new(&dir, member, key))
     }
 
-    /// A group of one in `dir`, encrypted with `key`.
+    /// The configuration of a single-member group in `dir`, encrypted with `key`.
     #[must_use]
     pub fn new(dir: &Path, member: u64, key: StorageKey) -> Self {
         Self {
@@ -123,8 +122,7 @@ impl StoreConfig {
     }
 }
 
-/// A handle on the store. Cheap to clone; the store stops with [`Store::shutdown`] or when the last
-/// handle is dropped.
+/// A handle to the store. Cheap to clone. The store stops on [`Store::shutdown`] or when the last handle is dropped.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -133,36 +131,36 @@ pub struct Store {
 struct Inner {
     shared: Arc<Shared>,
     inbox: Arc<Inbox>,
-    /// Reads that may still wait for an answer.
+    /// Limits concurrent linearizable reads.
     readers: Semaphore,
-    /// The revision of the list of servers, and the format that they all understand.
+    /// Cache: the revision of the server list, and the newest format that all those servers support.
     format: Mutex<(Option<Revision>, u16)>,
     threads: Mutex<Threads>,
 }
 
-/// What must be joined, in this order, before the store is closed.
+/// The threads to join, in this order, before the store is closed.
 #[derive(Default)]
 struct Threads {
     handles: Vec<JoinHandle<()>>,
     preparer: Option<crate::log::Preparer>,
-    /// The way to the keeper, while it runs.
+    /// The channel to the checkpoint thread, while it runs.
     tasks: Option<SyncSender<Task>>,
-    /// Keeps others out of the directory.
+    /// The lock that keeps other processes out of the directory.
     lock: Option<Box<dyn Send + Sync>>,
 }
 
 impl Store {
-    /// Opens the store: reads the newest good checkpoint, replays the log behind it and starts the
-    /// threads. Blocks; a group of one is ready to write when this returns.
+    /// Opens the store: loads the newest valid checkpoint, replays the log after it and starts the threads. Blocks; a
+    /// single-member group accepts writes when this returns.
     ///
     /// # Errors
-    /// [`OpenError`], worded for whoever runs the server.
+    /// [`OpenError`], with a message for the operator.
     pub fn open(mut config: StoreConfig, on_applied: OnApplied) -> Result<Self, OpenError> {
         let stopped = open::read(&mut config)?;
         Self::resume(config, stopped, on_applied)
     }
 
-    /// The second half of [`Store::open`], behind [`open::read`].
+    /// The second half of [`Store::open`], after [`open::read`].
     ///
     /// # Errors
     /// As for [`Store::open`].
@@ -176,23 +174,21 @@ impl Store {
         })
     }
 
-    /// Makes writes durable on a quorum, applies them and tells what became of each, in order. The
-    /// writes are applied in order, but those of others may come between them; a batch of more than
-    /// 1 MiB may become visible in parts.
+    /// Commits `writes` on a quorum, applies them and returns their outcomes in order. They are applied in order, but
+    /// other proposers' writes may be interleaved, and a batch over 1 MiB may become visible in parts.
     ///
     /// # Errors
-    /// [`ProposeError`] says for each kind whether the writes may have happened. A batch of more
-    /// than 1 MiB may have happened in part whatever the error, except for
-    /// [`ProposeError::TooLarge`].
+    /// Each [`ProposeError`] variant documents whether the writes may have been applied. A batch over 1 MiB may be
+    /// partly applied after any error except [`ProposeError::TooLarge`].
     pub async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, ProposeError> {
         self.propose_if(writes, None).await
     }
 
-    /// As [`Store::propose`], but only if this member leads in this term when the writes come into
-    /// the log: nobody else can have written since it began to.
+    /// Like [`Store::propose`], but only if this member is still the leader of `term` when the writes are appended. No
+    /// other leader can then have written since that term began.
     ///
     /// # Errors
-    /// As for [`Store::propose`]; `NotLeader` in another term.
+    /// As for [`Store::propose`]; `NotLeader` if the term has changed.
     pub async fn propose_in(
         &self,
         term: u64,
@@ -210,7 +206,7 @@ impl Store {
             return Err(self.not_leader());
         }
         self.check_format(&writes)?;
-        // Before the first part: what can't be written as a whole is not begun.
+        // Check all sizes first, so that an oversized write does not leave the batch partly applied.
         check_sizes(&writes)?;
         let shared = &self.inner.shared;
         let mut outcomes = Vec::with_capacity(writes.len());
@@ -223,14 +219,14 @@ impl Store {
         Ok(outcomes)
     }
 
-    /// Whether all servers understand the writes. One that joins is in the list before it gets
-    /// anything, and comes in only if it understands what is written already.
+    /// Checks that all servers support the format of `writes`. This covers joining servers too: they are listed before
+    /// they receive any data, and are admitted only if they support the current format.
     fn check_format(&self, writes: &[Write]) -> Result<(), ProposeError> {
         let Some(newest) = writes.iter().max_by_key(|write| write.format()) else {
             return Ok(());
         };
         let needed = newest.format();
-        // The list is read only for what not every version knows.
+        // Every version supports the oldest format, so the server list need not be read.
         if needed <= FORMAT_OLDEST {
             return Ok(());
         }
@@ -246,7 +242,7 @@ impl Store {
         Ok(())
     }
 
-    /// The format that all servers understand. Their list is read again only when it has changed.
+    /// The newest format that all servers support. Cached until the server list changes.
     fn write_format(&self) -> u16 {
         let state = self.state();
         let revision = state.get(&members::key()).map(Object::revision);
@@ -267,13 +263,13 @@ impl Store {
         self.inner.shared.state()
     }
 
-    /// A state that holds every write acknowledged before the call, by any member.
+    /// A linearizable read: the state includes every write that any member acknowledged before the call.
     ///
-    /// For a leader that is the only voter this costs nothing: nobody else can acknowledge a write,
-    /// and it acknowledges none before it is in the state. Otherwise a quorum is asked who leads.
+    /// This is free on a leader that is the only voter, because it applies each write before acknowledging it.
+    /// Otherwise it uses ReadIndex, which confirms the leader with a quorum.
     ///
     /// # Errors
-    /// [`ReadError`]; the caller may try again, here or elsewhere.
+    /// [`ReadError`]; the caller may retry on this or another server.
     pub async fn read(&self) -> Result<State, ReadError> {
         let shared = &self.inner.shared;
         if shared.is_leading_alone() {
@@ -288,11 +284,11 @@ impl Store {
         Ok(shared.state())
     }
 
-    /// Waits until this member has applied what it has told others to be committed. A follower may apply an entry before
-    /// its leader does, and a client that saw it there must find it here.
+    /// Waits until this member has applied every entry that it announced to others as committed. A follower may apply
+    /// an entry before its leader does, and a client that saw it there must also find it here.
     ///
     /// # Errors
-    /// [`ReadError`] if that takes too long, or the store has stopped.
+    /// [`ReadError`] on timeout or if the store has stopped.
     pub async fn caught_up(&self) -> Result<(), ReadError> {
         self.applied(self.inner.shared.committed.load(Ordering::SeqCst))
             .await
@@ -311,27 +307,26 @@ impl Store {
         reached.map(drop).map_err(|_| ReadError::Stopped)
     }
 
-    /// Whether this member has known no leader for some seconds: its state grows old, and whoever
-    /// follows it should ask elsewhere.
+    /// Tracks whether this member has had no leader for several seconds. Its state is then going stale, and watchers
+    /// should switch to another server.
     #[must_use]
     pub fn cut_off(&self) -> watch::Receiver<bool> {
         self.inner.shared.cut_off()
     }
 
-    /// Whether this member leads and its state holds everything that was acknowledged before.
+    /// Whether this member is the leader and has applied all previously acknowledged writes.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.inner.shared.is_leading()
     }
 
-    /// The term in which this member leads, once its state holds everything that was acknowledged
-    /// before that term.
+    /// The term in which this member is the leader, once it has applied all writes acknowledged before that term.
     #[must_use]
     pub fn leads_in(&self) -> Option<u64> {
         self.inner.shared.leads_in()
     }
 
-    /// How this member sees its group.
+    /// This member's view of its Raft group.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         self.inner.shared.status()
@@ -343,19 +338,19 @@ impl Store {
         self.inner.shared.status_term()
     }
 
-    /// Follows [`Store::is_leader`].
+    /// A receiver that tracks [`Store::is_leader`].
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<bool> {
         self.inner.shared.leading()
     }
 
-    /// Finishes what was proposed, takes a checkpoint if it saves the next start much work, and
-    /// closes the directory. Later calls on any handle fail with `Stopped`.
+    /// Finishes pending proposals, takes a checkpoint if that speeds up the next startup enough, and releases the
+    /// directory. Later calls on any handle fail with `Stopped`.
     pub async fn shutdown(&self) {
         let inner = self.inner.clone();
         let joined = tokio::task::spawn_blocking(move || inner.stop_and_join()).await;
         if let Err(err) = joined {
-            tracing::error!(%err, "the store did not stop in order");
+            tracing::error!(%err, "the store did not shut down cleanly");
         }
     }
 
@@ -374,9 +369,10 @@ impl Inner {
     fn stop_and_join(&self) {
         self.inbox.stop();
         let mut threads = std::mem::take(&mut *self.threads());
-        // The keeper ends when nobody can ask it for anything.
+        // The checkpoint thread exits when all its task senders are dropped.
         threads.tasks = None;
-        // If what one of the threads calls drops the last handle, the threads end by themselves.
+        // A callback on one of the store's threads may drop the last handle. A thread cannot join itself, so let the
+        // threads exit on their own.
         let this = std::thread::current().id();
         if threads
             .handles
@@ -407,11 +403,11 @@ impl Drop for Inner {
     }
 }
 
-/// What a proposal is answered with.
+/// Receives the result of one proposed command.
 pub(crate) type Reply = oneshot::Receiver<Result<Vec<Outcome>, ProposeError>>;
 
-/// Hands writes, stamped with the time `at`, to raft, for one term only if one is given; they are
-/// answered in parts.
+/// Splits `writes` into commands stamped with the time `at` and queues them for Raft, restricted to the term `only_in`
+/// if given. Returns one reply channel per command.
 pub(crate) fn propose(
     shared: &Shared,
     inbox: &Inbox,
@@ -436,7 +432,7 @@ pub(crate) fn propose(
     Ok(replies)
 }
 
-/// Refuses what no entry of the log can hold.
+/// Rejects any write that is too large for a log entry.
 fn check_sizes(writes: &[Write]) -> Result<(), ProposeError> {
     let mut sizes = writes.iter().map(Write::size);
     match sizes.find(|bytes| *bytes > WRITE_BYTES) {
@@ -445,7 +441,7 @@ fn check_sizes(writes: &[Write]) -> Result<(), ProposeError> {
     }
 }
 
-/// Cuts a batch into parts of so many bytes at most, or of a single write.
+/// Splits a batch into parts of at most `bytes_max` bytes. A larger write gets a part of its own.
 fn in_parts(writes: Vec<Write>, bytes_max: usize) -> Vec<Vec<Write>> {
     let mut parts = Vec::with_capacity(1);
     let mut part = Vec::with_capacity(writes.len());
@@ -473,8 +469,7 @@ fn admit(
         .admission
         .admit(size)
         .ok_or(ProposeError::Overloaded)?;
-    // The encoding is made here, on the caller's thread, since the raft thread is the one that
-    // everybody shares.
+    // Encode on the caller's thread, to keep this work off the shared Raft thread.
     let mut bytes = Vec::with_capacity(size);
     command.encode(&mut bytes);
     Ok(Proposal {
@@ -486,7 +481,7 @@ fn admit(
     })
 }
 
-/// The one reading of the clock: the time that is stamped on commands.
+/// The timestamp for commands. This is the store's only use of the wall clock.
 fn now() -> Millis {
     let since = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)

@@ -1,9 +1,8 @@
-//! Hands applied changes to whoever watches (step 8 of the walk): API clients, agents, the loops.
+//! Distributes applied changes to watchers: API clients, agents and control loops.
 //!
-//! `publish` runs on the apply thread and never waits: a reader that falls behind is dropped and
-//! starts over from a list, as after `410 Gone`. Watches are indexed by what they ask for, so a
-//! change costs only those who want it. What changed before a watch began is looked through by its
-//! reader, not under the lock.
+//! `publish` runs on the apply thread and never waits for a reader. A reader that falls behind is dropped and must
+//! relist, as after `410 Gone`. Watches are indexed by their interest, so the cost of a change depends only on the
+//! watches that it matches. A new watch filters the earlier history on its own thread, outside the lock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,15 +14,15 @@ use tokio::sync::mpsc;
 
 use crate::store::News;
 
-/// Changes that a watcher may be behind before it is dropped. At 2 KB an object that is a few MB
-/// for the slowest reader, and a burst of a thousand writes drops nobody who reads.
+/// Maximum number of changes queued for a watcher before it is dropped. At 2 KB per object that is a few MB, and a
+/// burst of a thousand writes drops no active reader.
 const BEHIND_MAX: usize = 4096;
 
-/// After so many bytes of changes, readers are dropped that have yet to read what the history has
-/// forgotten. So all readers together keep little more in memory than the history does.
+/// After this many bytes of changes, drop readers that still have unread changes older than the history. All readers
+/// together then retain little more memory than the history itself.
 const LOOK_EVERY_BYTES: usize = 4 << 20;
 
-/// What a watch wants to see; the finer selectors are the reader's business.
+/// The changes that a watch subscribes to. The reader applies any finer selectors itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Interest {
     /// Every object of a kind.
@@ -32,13 +31,13 @@ pub enum Interest {
     Namespace(Kind, Arc<str>),
     /// One object, by name.
     Object(Key),
-    /// The pods bound to a node, now or before the change.
+    /// The pods bound to a node, either before or after the change.
     Node(Arc<str>),
-    /// Everything: the leader loops.
+    /// All changes; used by the leader's control loops.
     All,
 }
 
-/// The place where changes come in and watches begin. Cheap to clone.
+/// Receives applied changes and creates watches on them. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct WatchHub(Arc<Mutex<Inner>>);
 
@@ -48,7 +47,7 @@ struct Inner {
     latest: Revision,
     next_id: u64,
     watchers: BTreeMap<Interest, BTreeMap<u64, Watcher>>,
-    /// Bytes of changes since readers were looked at.
+    /// Bytes of changes published since the last check for slow readers.
     bytes: usize,
 }
 
@@ -56,13 +55,13 @@ struct Inner {
 #[derive(Debug)]
 struct Watcher {
     sender: mpsc::Sender<Change>,
-    /// The latest change that it was sent, or that was there when it began.
+    /// The revision of the last change sent to it, or the latest revision when it started.
     sent: Revision,
     read: Arc<AtomicU64>,
 }
 
 impl WatchHub {
-    /// A hub whose history begins behind `start` and holds about `bytes_max` bytes.
+    /// Creates a hub whose history starts after `start` and holds about `bytes_max` bytes.
     #[must_use]
     pub fn new(start: Revision, bytes_max: usize) -> Self {
         Self(Arc::new(Mutex::new(Inner {
@@ -74,14 +73,14 @@ impl WatchHub {
         })))
     }
 
-    /// Tells a hub that has seen no change yet where the recovered state stands.
+    /// Sets the revision of the recovered state on a hub that has not yet seen any change.
     pub fn begin_at(&self, revision: Revision) {
         let mut inner = self.lock();
         inner.history.begin_at(revision);
         inner.latest = inner.latest.max(revision);
     }
 
-    /// Takes in what the store applied.
+    /// Handles a state update from the store.
     pub fn take(&self, state: &State, news: News<'_>) {
         match news {
             News::Changes(changes) => self.publish(changes),
@@ -89,7 +88,7 @@ impl WatchHub {
         }
     }
 
-    /// Ends all watches: what changed up to `revision` is not known. Later ones begin there.
+    /// Ends all watches, because the changes up to `revision` are unknown. New watches can start from there.
     fn restart_at(&self, revision: Revision) {
         let mut inner = self.lock();
         inner.history.restart_at(revision);
@@ -97,7 +96,7 @@ impl WatchHub {
         inner.watchers.clear();
     }
 
-    /// Takes in the next changes, in order, and passes them on.
+    /// Adds `changes` to the history and sends them to the matching watchers, in order.
     pub fn publish(&self, changes: &[Change]) {
         let mut inner = self.lock();
         for change in changes {
@@ -120,7 +119,7 @@ impl WatchHub {
         self.lock().latest
     }
 
-    /// Begins a watch with the first change after `from`.
+    /// Starts a watch at the first change after `from`.
     ///
     /// # Errors
     /// [`Expired`] if the history no longer reaches back that far.
@@ -156,7 +155,7 @@ impl WatchHub {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        // A panic while publishing ends the process; what a poisoned lock guards is plain memory.
+        // Ignore poisoning: a panic while publishing aborts the process, and the lock guards only plain memory.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -166,7 +165,7 @@ impl Inner {
         let Some(watchers) = self.watchers.get_mut(interest) else {
             return;
         };
-        // A full queue drops its watcher: the sender goes, the reader drains and then learns it.
+        // Drop watchers whose queue is full. The reader drains its queue and then sees the channel closed.
         watchers.retain(|_, watcher| watcher.send(change));
         if watchers.is_empty() {
             self.watchers.remove(interest);
@@ -183,9 +182,9 @@ impl Inner {
 }
 
 impl Watcher {
-    /// Sends a change; whether there was room.
+    /// Sends a change. Returns false if the queue is full or closed.
     fn send(&mut self, change: &Change) -> bool {
-        // Whoever has read everything waits for this one, however long ago that was.
+        // A reader that has read everything is up to date until this change, however old its last one was.
         if self.read.load(Ordering::Relaxed) >= self.sent.0 {
             let before = change.revision.0.saturating_sub(1);
             self.read.store(before, Ordering::Relaxed);
@@ -194,7 +193,7 @@ impl Watcher {
         self.sender.try_send(change.clone()).is_ok()
     }
 
-    /// Whether it has yet to read changes that the history has forgotten.
+    /// Whether the reader has unread changes that the history has already evicted.
     fn keeps_more_than(&self, forgotten: Revision) -> bool {
         let read = self.read.load(Ordering::Relaxed);
         read < self.sent.0 && read < forgotten.0
@@ -202,7 +201,7 @@ impl Watcher {
 }
 
 impl Interest {
-    /// Whether a change concerns it.
+    /// Whether `change` matches this interest.
     fn covers(&self, change: &Change) -> bool {
         let key = change.key();
         match self {
@@ -221,7 +220,7 @@ impl Interest {
     }
 }
 
-/// Every interest that a change concerns.
+/// All interests that `change` matches.
 fn interests(change: &Change) -> Vec<Interest> {
     let key = change.key();
     let mut found = vec![
@@ -239,24 +238,25 @@ fn interests(change: &Change) -> Vec<Interest> {
     found
 }
 
-/// A running watch; dropping it ends it.
+/// A running watch. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Watch {
     hub: WatchHub,
     interest: Interest,
     id: u64,
-    /// A state is published before its changes are: what the reader listed may come here again.
+    /// Changes up to this revision are skipped. A state is published before its changes, so changes that the reader has
+    /// already listed may still arrive.
     from: Revision,
-    /// The latest revision when it began: the backlog reaches up to it.
+    /// The latest revision when the watch started; the backlog ends there.
     begun_at: Revision,
     backlog: VecDeque<Change>,
     receiver: mpsc::Receiver<Change>,
-    /// The revision up to which everything was read, for the hub.
+    /// The revision up to which all changes have been read; shared with the hub.
     read: Arc<AtomicU64>,
 }
 
 impl Watch {
-    /// The next change; `None` once the reader fell too far behind and has to start over.
+    /// The next change; `None` once the reader has fallen too far behind and must relist.
     pub async fn next(&mut self) -> Option<Change> {
         if let Some(change) = self.next_of_backlog() {
             return Some(change);
@@ -270,7 +270,7 @@ impl Watch {
         }
     }
 
-    /// The next change if there is one already.
+    /// The next change, if one is already queued.
     pub fn try_next(&mut self) -> Option<Change> {
         if let Some(change) = self.next_of_backlog() {
             return Some(change);
@@ -290,7 +290,7 @@ impl Watch {
         Some(change)
     }
 
-    /// Says how far the backlog was read.
+    /// Reports to the hub how far the backlog has been read.
     fn note_backlog(&self) {
         let next = self.backlog.front();
         self.note(next.map_or(self.begun_at, |change| Revision(change.revision.0 - 1)));
@@ -300,14 +300,14 @@ impl Watch {
         self.read.store(revision.0, Ordering::Relaxed);
     }
 
-    /// Whether there is or may come another change; false once the reader fell too far behind and
-    /// has read what was left.
+    /// Whether more changes are queued or may arrive. False once the reader was dropped for being too slow and has
+    /// drained its queue.
     #[must_use]
     pub fn is_live(&self) -> bool {
         !(self.receiver.is_closed() && self.receiver.is_empty() && self.backlog.is_empty())
     }
 
-    /// The revision up to which this watch has seen everything; `None` while changes wait.
+    /// The revision up to which this watch has seen all changes; `None` while changes are queued.
     #[must_use]
     pub fn bookmark(&self) -> Option<Revision> {
         let inner = self.hub.lock();

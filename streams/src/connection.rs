@@ -1,4 +1,4 @@
-//! An upgraded connection: one reader, and a queue of whole frames for any number of writers.
+//! An upgraded connection, with one reader and a queue of complete frames that any number of writers can share.
 
 use std::io;
 use std::time::Duration;
@@ -8,31 +8,31 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Frames that wait for the peer. A full queue holds the writers back.
+/// Capacity of the outgoing frame queue. Writers wait while it is full.
 const QUEUE: usize = 4;
-/// A ping is sent after this silence. It finds a dead peer even while nothing is read from that peer.
+/// A ping is sent after this long without an outgoing frame. This detects a dead peer even while nothing is being read.
 const PING_AFTER: Duration = Duration::from_secs(5);
-/// How long a peer may take to read the last frames: a pager may hold them up.
+/// How long the peer may take to read the last frames. Long, because its output may be blocked by a pager.
 const LINGER_MAX: Duration = Duration::from_secs(600);
 
-/// The bytes from the peer.
+/// The read half of a connection.
 pub type Source = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
 
-/// The queue of frames to the peer.
+/// A handle to a connection's outgoing frame queue.
 #[derive(Clone)]
 pub struct Sink(mpsc::Sender<Vec<u8>>);
 
-/// Both directions of a connection. Dropping it cuts the connection.
+/// Both directions of a connection. Dropping it closes the connection immediately.
 pub struct Connection {
-    /// The bytes from the peer.
+    /// The incoming bytes.
     pub from: Source,
-    /// The frames to the peer.
+    /// The outgoing frame queue.
     pub to: Sink,
     writer: AbortOnDropHandle<io::Result<()>>,
 }
 
 impl Sink {
-    /// Queues whole frames.
+    /// Queues one or more complete frames.
     ///
     /// # Errors
     /// The connection is broken.
@@ -72,8 +72,8 @@ impl Connection {
         }
     }
 
-    /// Sends the last frames and waits for the peer to close. A socket that is closed sooner answers more
-    /// input with a reset, which destroys the output that the peer has not read yet.
+    /// Sends the last frames and waits for the peer to close. A socket that closes earlier responds to further input
+    /// with a TCP reset, which discards output that the peer has not read yet.
     ///
     /// # Errors
     /// The frames could not be sent in time.

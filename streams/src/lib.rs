@@ -1,8 +1,8 @@
-//! The wire formats of exec, attach and port-forward, shared by server, agent and command line.
-//! Knows no pods and decides nothing. No length that a peer states is allocated unchecked.
+//! The wire formats of exec, attach and port-forward, shared by the server, the agent and the CLI. This crate only
+//! encodes and decodes. It never allocates a length supplied by the peer without checking it.
 //!
 //! - [`Target`], [`Input`], [`Output`]: the messages of a session;
-//! - [`record`]: their form between server and agent;
+//! - [`record`]: their encoding between server and agent;
 //! - [`websocket`], [`spdy`]: the frames between client and server, on a [`Connection`].
 
 mod connection;
@@ -21,13 +21,13 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 pub use connection::{Connection, Sink, Source};
 pub use message::{End, Input, Output, Size, Stdio, Target, V4, V5, channel};
 
-/// The most data in one message. Longer frames of a client are read in pieces.
+/// Maximum data size of one message. Longer client frames are read in pieces.
 pub const PIECE_MAX: usize = 32 << 10;
 
-/// Reads the next piece of a frame that has `left` more bytes, and counts it off.
+/// Reads the next piece of a frame with `left` bytes remaining, and subtracts its length from `left`.
 ///
 /// # Errors
-/// The stream broke, or ended within the piece.
+/// The stream failed or ended in the middle of the piece.
 pub async fn read_piece(
     from: &mut (impl AsyncRead + Unpin),
     left: &mut u64,
@@ -37,10 +37,10 @@ pub async fn read_piece(
     Ok(piece)
 }
 
-/// Reads the bytes that have arrived, one piece at most; `None` at the end of the stream.
+/// Reads the available bytes, at most [`PIECE_MAX`]. Returns `None` at the end of the stream.
 ///
 /// # Errors
-/// The stream broke.
+/// The stream failed.
 pub async fn read_some(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Bytes>> {
     let mut piece = Vec::with_capacity(PIECE_MAX).limit(PIECE_MAX);
     let length = from.read_buf(&mut piece).await?;

@@ -1,15 +1,15 @@
-//! The messages of a session, and their form in Kubernetes' channel protocol: a channel's number and bytes.
+//! The messages of a session, and their encoding in Kubernetes' channel protocol as a channel number and data.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-/// The channel protocol with exit codes.
+/// The version of the channel protocol that added exit codes.
 pub const V4: &str = "v4.channel.k8s.io";
-/// [`V4`] with a message for the end of the input.
+/// [`V4`] plus a message that signals the end of input.
 pub const V5: &str = "v5.channel.k8s.io";
 
-/// The numbers of the channels.
+/// The channel numbers.
 pub mod channel {
     /// Standard input.
     pub const STDIN: u8 = 0;
@@ -19,9 +19,9 @@ pub mod channel {
     pub const STDERR: u8 = 2;
     /// The `Status` that ends a session.
     pub const STATUS: u8 = 3;
-    /// The size of the terminal.
+    /// Terminal size changes.
     pub const RESIZE: u8 = 4;
-    /// The number of a channel that has ended.
+    /// Closes a channel. The data is that channel's number.
     pub const CLOSE: u8 = 255;
 }
 
@@ -35,17 +35,20 @@ pub enum Target {
         container: String,
         /// The command to start; `None` attaches to the container's main process.
         command: Option<Vec<String>>,
-        /// The streams that the client wants.
+        /// The streams that the client requested.
         stdio: Stdio,
     },
-    /// A TCP port. The bytes from the port are [`Output::Stdout`].
+    /// A TCP port. Data from the port is sent as [`Output::Stdout`].
     Port(u16),
 }
 
-/// The streams of a process that a client wants.
+/// The standard streams that a client requests for a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(
+    missing_docs,
+    reason = "the fields are those of Kubernetes' exec and attach options"
+)]
 pub struct Stdio {
     pub stdin: bool,
     pub stdout: bool,
@@ -70,9 +73,9 @@ pub struct Size {
 pub enum Input {
     /// Bytes for the standard input or the port.
     Data(Bytes),
-    /// The end of the data. The output goes on.
+    /// The end of input. Output continues.
     Eof,
-    /// A new size of the terminal.
+    /// The terminal was resized.
     Resize(Size),
 }
 
@@ -83,7 +86,7 @@ pub enum Output {
     Stdout(Bytes),
     /// Bytes from the standard error.
     Stderr(Bytes),
-    /// The last message.
+    /// The final message, with the session's result.
     End(End),
 }
 
@@ -92,12 +95,12 @@ pub enum Output {
 pub enum End {
     /// The exit code of the command; 0 for attach and for ports.
     Exited(u8),
-    /// Why the session broke off.
+    /// The session failed, for this reason.
     Failed(String),
 }
 
 impl Input {
-    /// The channel and the bytes.
+    /// Encodes the message as a channel number and data.
     #[must_use]
     pub fn encode(self) -> (u8, Bytes) {
         match self {
@@ -107,7 +110,7 @@ impl Input {
         }
     }
 
-    /// Reads a message; `None` if the bytes are no input.
+    /// Decodes a message; `None` if it is not a valid input message.
     #[must_use]
     pub fn decode((channel, data): (u8, Bytes)) -> Option<Self> {
         match channel {
@@ -120,7 +123,7 @@ impl Input {
 }
 
 impl Output {
-    /// The channel and the bytes.
+    /// Encodes the message as a channel number and data.
     #[must_use]
     pub fn encode(self) -> (u8, Bytes) {
         match self {
@@ -130,7 +133,7 @@ impl Output {
         }
     }
 
-    /// Reads a message; `None` if the bytes are no output.
+    /// Decodes a message; `None` if it is not a valid output message.
     #[must_use]
     pub fn decode((channel, data): (u8, Bytes)) -> Option<Self> {
         match channel {

@@ -1,5 +1,5 @@
-//! A session between server and agent: records in both bodies of one HTTP/2 request.
-//! A record is a channel's number, a length of four bytes, the data, and padding.
+//! The session format between server and agent: records in the request and response bodies of one HTTP/2 request. A
+//! record is a channel number, a four-byte length, the data, and padding.
 
 use std::io;
 
@@ -8,15 +8,15 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::{PIECE_MAX, Target, invalid};
 
-/// Shorter data is padded to this length. HTTP/2's window counts bytes, but each unread frame costs memory:
-/// `h2` closes a connection on which too many smaller frames wait.
+/// Shorter data is padded to this length. HTTP/2 flow control counts bytes, but each unread frame costs memory, and
+/// `h2` closes a connection that has too many small frames waiting.
 const PADDED: usize = 256;
-/// The longest target: a command line may hold a script.
+/// Size limit of the encoded [`Target`]. Large, because a command line may contain a script.
 const TARGET_MAX: usize = 1 << 20;
-/// The channel of the first record of a request.
+/// The channel number of a request's first record, which holds the [`Target`].
 const TARGET: u8 = 254;
 
-/// The record of a message.
+/// Encodes a message as a record.
 #[must_use]
 pub fn encode((channel, data): (u8, Bytes)) -> Bytes {
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX).to_be_bytes();
@@ -24,7 +24,7 @@ pub fn encode((channel, data): (u8, Bytes)) -> Bytes {
     [&[channel], &length[..], &data, padding].concat().into()
 }
 
-/// The first record of a request.
+/// Encodes the target, which is the first record of a request.
 #[must_use]
 pub fn encode_target(target: &Target) -> Bytes {
     encode((
@@ -33,7 +33,7 @@ pub fn encode_target(target: &Target) -> Bytes {
     ))
 }
 
-/// Reads the record of a message.
+/// Reads one record and returns its channel and data.
 ///
 /// # Errors
 /// The stream has ended, or the record is too long.
@@ -41,10 +41,10 @@ pub async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(u8, Bytes)
     read_within(from, PIECE_MAX).await
 }
 
-/// Reads the first record of a request.
+/// Reads the target, which is the first record of a request.
 ///
 /// # Errors
-/// The stream has ended, or the record is no target.
+/// The stream has ended, or the record is not a valid target.
 pub async fn read_target(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Target> {
     Ok(serde_json::from_slice(
         &read_within(from, TARGET_MAX).await?.1,
@@ -54,7 +54,7 @@ pub async fn read_target(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Targ
 async fn read_within(from: &mut (impl AsyncRead + Unpin), most: usize) -> io::Result<(u8, Bytes)> {
     let (channel, length) = (from.read_u8().await?, from.read_u32().await? as usize);
     if length > most {
-        return Err(invalid("a record is too long"));
+        return Err(invalid("a session record is too long"));
     }
     let mut data = vec![0; length.max(PADDED)];
     from.read_exact(&mut data).await?;

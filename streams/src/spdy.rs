@@ -1,5 +1,5 @@
-//! The server's end of SPDY/3.1, as far as Kubernetes' clients speak it: the client opens all streams, and
-//! neither side keeps windows.
+//! The server side of the SPDY/3.1 subset that Kubernetes clients use: the client opens all streams, and neither side
+//! uses flow control.
 
 mod headers;
 
@@ -19,37 +19,37 @@ const SETTINGS: u32 = 0x8003_0004;
 const PING: u32 = 0x8003_0006;
 const GOAWAY: u32 = 0x8003_0007;
 const WINDOW_UPDATE: u32 = 0x8003_0009;
-/// The bits of a stream's id. A frame whose first word is larger is a control frame.
+/// Mask for a stream ID. A frame whose first word is larger is a control frame.
 const STREAM_ID: u32 = 0x7fff_ffff;
-/// The flag of the last frame of a stream.
+/// The flag that marks a stream's last frame.
 const FIN: u8 = 1;
 
-/// What a client does.
+/// An event received from the client.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The client has opened a stream with these headers. Their names are in lower case.
+    /// The client opened a stream with these headers. Header names are in lower case.
     Open(u32, BTreeMap<String, String>),
-    /// A piece of a stream.
+    /// Data on a stream.
     Data(u32, Bytes),
-    /// The client sends no more on a stream.
+    /// The client closed its half of a stream.
     Fin(u32),
-    /// The client gives a stream up.
+    /// The client aborted a stream.
     Reset(u32),
 }
 
 /// Takes over a connection after the handshake.
 pub fn open(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Connection {
-    // The ids of a server's pings are even.
+    // Server pings must have even IDs.
     Connection::new(stream, frame(PING, 0, &2_u32.to_be_bytes()))
 }
 
-/// The frame for a piece of a stream.
+/// Encodes a data frame.
 #[must_use]
 pub fn data(stream: u32, piece: &[u8]) -> Vec<u8> {
     frame(stream, 0, piece)
 }
 
-/// The frame that ends our half of a stream.
+/// Encodes the frame that closes our half of a stream.
 #[must_use]
 pub fn fin(stream: u32) -> Vec<u8> {
     frame(stream, FIN, &[])
@@ -60,24 +60,24 @@ fn frame(first: u32, flags: u8, content: &[u8]) -> Vec<u8> {
     [&first.to_be_bytes(), &[flags, high, middle, low], content].concat()
 }
 
-/// Reads a client's frames, accepts its streams and answers its pings. A read that is cancelled loses the
-/// place in the stream.
+/// Reads a client's frames, accepts its streams and replies to its pings. Not cancel-safe: a cancelled read loses its
+/// position in the stream.
 pub struct Reader<'a> {
     from: &'a mut Source,
     to: &'a Sink,
     inflater: Inflater,
-    /// The newest stream; 0 before the first.
+    /// The highest stream ID so far; 0 before the first stream.
     newest: u32,
     /// The stream of the current frame.
     stream: u32,
-    /// The unread bytes of the current frame.
+    /// The number of unread bytes in the current frame.
     left: u64,
     /// Whether the current frame ends its stream.
     is_last: bool,
 }
 
 impl<'a> Reader<'a> {
-    /// The reader of a new connection.
+    /// Creates a reader for a new connection.
     pub fn new(from: &'a mut Source, to: &'a Sink) -> Self {
         Self {
             from,
@@ -90,10 +90,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next event; `None` when the client goes away.
+    /// Reads the next event. Returns `None` when the client sends GOAWAY.
     ///
     /// # Errors
-    /// The connection broke, or the client broke the protocol.
+    /// The connection failed, or the client violated the protocol.
     pub async fn event(&mut self) -> io::Result<Option<Event>> {
         while self.left == 0 {
             if std::mem::take(&mut self.is_last) {
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
                 GOAWAY => return Ok(None),
                 PING if id % 2 == 1 => self.to.send(frame(PING, 0, &content)).await?,
                 PING | SETTINGS | WINDOW_UPDATE => {}
-                _ => return Err(invalid("an unexpected SPDY frame")),
+                _ => return Err(invalid("unexpected SPDY frame")),
             }
         }
         let piece = read_piece(self.from, &mut self.left).await?;
@@ -126,17 +126,17 @@ impl<'a> Reader<'a> {
     }
 
     async fn accept(&mut self, stream: u32, content: &[u8]) -> io::Result<Event> {
-        /// Two ids of streams, a priority and a slot come before the headers.
+        /// Offset of the headers in SYN_STREAM, after two stream IDs, the priority and the slot.
         const HEADERS_AT: usize = 10;
         if stream <= self.newest {
-            return Err(invalid("the ids of SPDY streams must grow"));
+            return Err(invalid("SPDY stream IDs must increase"));
         }
         let is_first = self.newest == 0;
         (self.newest, self.stream) = (stream, stream);
         let headers = content
             .get(HEADERS_AT..)
             .and_then(|block| self.inflater.read(block, is_first));
-        let headers = headers.ok_or_else(|| invalid("SPDY headers that cannot be read"))?;
+        let headers = headers.ok_or_else(|| invalid("cannot decode the SPDY headers"))?;
         let reply = [&stream.to_be_bytes()[..], &headers::none(is_first)].concat();
         self.to.send(frame(SYN_REPLY, 0, &reply)).await?;
         Ok(Event::Open(stream, headers))

@@ -1,4 +1,4 @@
-//! WebSocket frames (RFC 6455), without extensions. A message is handed on in pieces and never held whole.
+//! WebSocket framing (RFC 6455), without extensions. Messages are passed on in pieces and never buffered whole.
 
 use std::io;
 
@@ -10,9 +10,9 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use crate::{Connection, Sink, Source, invalid, read_piece};
 
-/// What the key of a request is hashed with.
+/// The RFC 6455 constant that is hashed with the handshake key.
 const GUID: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
-/// The longest content of a frame that is no data.
+/// Maximum payload size of a control frame.
 const CONTROL_MAX: u64 = 125;
 
 const CONTINUATION: u8 = 0;
@@ -21,32 +21,32 @@ const BINARY: u8 = 2;
 const CLOSE: u8 = 8;
 const PING: u8 = 9;
 const PONG: u8 = 10;
-/// In the first byte: the last frame of its message.
+/// The FIN bit in the first byte: this is the last frame of its message.
 const FINAL: u8 = 0x80;
-/// In the second byte: a mask follows the length.
+/// The MASK bit in the second byte: a masking key follows the length.
 const MASKED: u8 = 0x80;
-/// The code of a close that says that nothing went wrong.
+/// The close code for a normal closure.
 const NORMAL: u16 = 1000;
 
-/// A new key for a client's handshake.
+/// Generates a `Sec-WebSocket-Key` for a client handshake.
 #[must_use]
 pub fn key() -> String {
     STANDARD.encode(rand::random::<[u8; 16]>())
 }
 
-/// The proof that the server has understood the key of a handshake.
+/// Computes the `Sec-WebSocket-Accept` value for a handshake key.
 #[must_use]
 pub fn accept(key: &[u8]) -> String {
     let text = [key, GUID.as_bytes()].concat();
     STANDARD.encode(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, &text))
 }
 
-/// Our end of a WebSocket.
+/// Our role in a WebSocket connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Masks its frames.
+    /// Sends masked frames.
     Client,
-    /// Takes masked frames only.
+    /// Accepts only masked frames.
     Server,
 }
 
@@ -56,7 +56,7 @@ impl Side {
         Connection::new(stream, self.frame(PING, &[]))
     }
 
-    /// The reader of a connection. It answers pings.
+    /// Creates a reader for a connection. The reader replies to pings.
     pub const fn reader<'a>(self, from: &'a mut Source, to: &'a Sink) -> Reader<'a> {
         Reader {
             side: self,
@@ -69,25 +69,25 @@ impl Side {
         }
     }
 
-    /// A text message.
+    /// Encodes a text message.
     #[must_use]
     pub fn text(self, text: &[u8]) -> Vec<u8> {
         self.frame(TEXT, &[text])
     }
 
-    /// A binary message.
+    /// Encodes a binary message.
     #[must_use]
     pub fn binary(self, data: &[u8]) -> Vec<u8> {
         self.frame(BINARY, &[data])
     }
 
-    /// A message of the channel protocol.
+    /// Encodes a message of Kubernetes' channel protocol.
     #[must_use]
     pub fn on_channel(self, (channel, data): (u8, Bytes)) -> Vec<u8> {
         self.frame(BINARY, &[&[channel], &data])
     }
 
-    /// The last frame.
+    /// Encodes the close frame.
     #[must_use]
     pub fn close(self) -> Vec<u8> {
         self.frame(CLOSE, &[&NORMAL.to_be_bytes()])
@@ -119,7 +119,7 @@ impl Side {
     }
 }
 
-/// Masks or unmasks bytes that begin at a multiple of four within their frame.
+/// Masks or unmasks data. Its offset in the frame's payload must be a multiple of four.
 fn apply(mask: Option<[u8; 4]>, data: &mut [u8]) {
     let Some(mask) = mask else { return };
     let (words, rest) = data.as_chunks_mut();
@@ -131,25 +131,25 @@ fn apply(mask: Option<[u8; 4]>, data: &mut [u8]) {
         .for_each(|(byte, key)| *byte ^= key);
 }
 
-/// Reads the peer's messages. A read that is cancelled loses the place in the stream.
+/// Reads the peer's messages. Not cancel-safe: a cancelled read loses its position in the stream.
 pub struct Reader<'a> {
     side: Side,
     from: &'a mut Source,
     to: &'a Sink,
-    /// The unread bytes of the current frame.
+    /// The number of unread bytes in the current frame.
     left: u64,
     mask: Option<[u8; 4]>,
     /// Whether the current message has another frame.
     is_continued: bool,
-    /// The first byte of the current message, once it was read.
+    /// The current message's channel number (its first byte), once read.
     channel: Option<u8>,
 }
 
 impl Reader<'_> {
-    /// The next piece of a message, never empty; `None` when the peer closes.
+    /// Reads the next non-empty piece of a message. Returns `None` when the peer closes.
     ///
     /// # Errors
-    /// The connection broke, or the peer broke the protocol.
+    /// The connection failed, or the peer violated the protocol.
     pub async fn data(&mut self) -> io::Result<Option<Bytes>> {
         while self.left == 0 {
             let first = self.head().await?;
@@ -163,17 +163,17 @@ impl Reader<'_> {
                 CLOSE if is_control => return Ok(None),
                 PING if is_control => {
                     let content = self.piece().await?;
-                    // The peer's last messages are still read when writing has failed.
+                    // Ignore a failed pong, so that the peer's remaining messages are still read.
                     drop(self.to.send(self.side.frame(PONG, &[&content])).await);
                 }
                 PONG if is_control => drop(self.piece().await?),
-                _ => return Err(invalid("an unexpected WebSocket frame")),
+                _ => return Err(invalid("unexpected WebSocket frame")),
             }
         }
         self.piece().await.map(Some)
     }
 
-    /// The next piece of a message of the channel protocol, with its channel.
+    /// Reads the next piece of a channel protocol message, with its channel number.
     ///
     /// # Errors
     /// As [`Reader::data`].
@@ -187,7 +187,7 @@ impl Reader<'_> {
         Ok(None)
     }
 
-    /// Reads the head of a frame, and returns its first byte.
+    /// Reads a frame header and returns its first byte.
     async fn head(&mut self) -> io::Result<u8> {
         let [first, second] = self.from.read_u16().await?.to_be_bytes();
         self.left = match second & !MASKED {
@@ -199,7 +199,7 @@ impl Reader<'_> {
             (Side::Server, true) => Some(self.from.read_u32().await?.to_be_bytes()),
             (Side::Client, false) => None,
             (Side::Server, false) | (Side::Client, true) => {
-                return Err(invalid("a wrongly masked WebSocket frame"));
+                return Err(invalid("incorrectly masked WebSocket frame"));
             }
         };
         Ok(first)

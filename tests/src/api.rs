@@ -1,5 +1,5 @@
-//! The API over plain TLS and HTTP/1.1, with an identity from a kubeconfig. Knows nothing of Skiff's
-//! own client, so that the two can't agree on the same mistake.
+//! A minimal API client over TLS and HTTP/1.1, authenticated from a kubeconfig. It shares no code with Skiff's own
+//! client, so that a bug there cannot hide a matching bug in the server.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,10 +20,10 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// A request that takes longer has failed.
+/// The timeout for connecting and for each request.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// Who asks, and whom.
+/// A server's address, with the TLS configuration and credentials used to connect to it.
 #[derive(Clone)]
 pub struct Identity {
     /// `host:port` of the server.
@@ -33,19 +33,19 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The identity and server that a kubeconfig names.
+    /// The server and client certificate from a kubeconfig.
     ///
     /// # Panics
-    /// If the file is not the admin kubeconfig of a server.
+    /// If the file is not a server's admin kubeconfig.
     #[must_use]
     pub fn of(kubeconfig: &Path) -> Self {
         Self::new(kubeconfig, true)
     }
 
-    /// The server that a kubeconfig names, asked by nobody in particular.
+    /// The server from a kubeconfig, without client credentials.
     ///
     /// # Panics
-    /// If the file is not the admin kubeconfig of a server.
+    /// If the file is not a server's admin kubeconfig.
     #[must_use]
     pub fn anonymous(kubeconfig: &Path) -> Self {
         Self::new(kubeconfig, false)
@@ -72,7 +72,7 @@ impl Identity {
         Self::with(address.as_str(), roots, known)
     }
 
-    /// An agent, by its data directory; it asks the server at `host:port`.
+    /// The credentials of the agent with this data directory, for the server at `host:port`.
     ///
     /// # Panics
     /// If the agent has not joined.
@@ -122,23 +122,23 @@ impl Identity {
         &self.address
     }
 
-    /// Opens a connection that can carry many requests, one after the other.
+    /// Opens a keep-alive connection for sequential requests.
     ///
     /// # Errors
-    /// Why it can't be had.
+    /// If connecting fails or times out.
     pub async fn connect(&self) -> Result<Connection, String> {
         let opened = tokio::time::timeout(ANSWER_MAX, self.open()).await;
-        opened.map_err(|_| "connecting takes too long".to_owned())?
+        opened.map_err(|_| "timed out connecting".to_owned())?
     }
 
     async fn open(&self) -> Result<Connection, String> {
         Connection::over(self.dial(&[]).await?, &self.address).await
     }
 
-    /// Opens a connection on which nothing is said yet, and offers these protocols for it.
+    /// Opens a raw TLS connection, offering these ALPN protocols.
     ///
     /// # Errors
-    /// Why it can't be had.
+    /// If the connection or the handshake fails.
     pub async fn dial(&self, protocols: &[&str]) -> Result<TlsStream<TcpStream>, String> {
         let tcp = dial(&self.address).await?;
         let mut tls = rustls::ClientConfig::clone(&self.tls);
@@ -154,25 +154,25 @@ async fn dial(address: &str) -> Result<TcpStream, String> {
         .await
         .map_err(|err| format!("connect: {err}"))?;
     tcp.set_nodelay(true)
-        .map_err(|err| format!("set no delay: {err}"))?;
+        .map_err(|err| format!("set TCP_NODELAY: {err}"))?;
     Ok(tcp)
 }
 
-/// One open connection.
+/// An open HTTP/1.1 connection.
 pub struct Connection {
     sender: http1::SendRequest<Full<Bytes>>,
     host: String,
 }
 
 impl Connection {
-    /// Opens one without TLS, to something that is measured beside Skiff.
+    /// Opens a connection without TLS, for the other programs in a benchmark.
     ///
     /// # Errors
-    /// Why it can't be had.
+    /// If connecting fails or times out.
     pub async fn plain(address: &str) -> Result<Self, String> {
         let opened = async { Self::over(dial(address).await?, address).await };
         let opened = tokio::time::timeout(ANSWER_MAX, opened).await;
-        opened.map_err(|_| "connecting takes too long".to_owned())?
+        opened.map_err(|_| "timed out connecting".to_owned())?
     }
 
     async fn over<S>(stream: S, host: &str) -> Result<Self, String>
@@ -182,20 +182,20 @@ impl Connection {
         let (sender, connection) = http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|err| format!("HTTP: {err}"))?;
-        // Its errors come back through the sender.
+        // Connection errors are reported through `sender`.
         tokio::spawn(connection);
         let host = host.to_owned();
         Ok(Self { sender, host })
     }
 
-    /// Sends a request and reads the whole answer.
+    /// Sends a request and reads the whole response.
     ///
     /// # Errors
-    /// The connection broke or stayed silent: the request may or may not have been carried out.
+    /// If the connection breaks or times out. The server may or may not have processed the request.
     pub async fn send(&mut self, call: &Call) -> Result<Answer, String> {
         let answer = tokio::time::timeout(ANSWER_MAX, self.exchange(call)).await;
         answer
-            .map_err(|_| "the answer takes too long".to_owned())?
+            .map_err(|_| "timed out waiting for the response".to_owned())?
             .map_err(|err| err.to_string())
     }
 
@@ -223,16 +223,16 @@ impl Connection {
     }
 }
 
-/// What is asked.
+/// An HTTP request.
 #[derive(Clone, Debug)]
 pub struct Call {
     /// The HTTP method.
     pub method: Method,
     /// Path and query.
     pub path: String,
-    /// Empty: none is sent.
+    /// The content type; if empty, the header is omitted.
     pub content_type: &'static str,
-    /// The body as sent.
+    /// The request body.
     pub body: Bytes,
 }
 
@@ -293,19 +293,19 @@ impl Call {
     }
 }
 
-/// What was answered.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     /// The HTTP status.
     pub status: u16,
     /// The HTTP headers.
     pub headers: HeaderMap,
-    /// The body as sent.
+    /// The response body.
     pub body: Bytes,
 }
 
 impl Answer {
-    /// The body as JSON; what is not JSON comes back as a JSON string.
+    /// The body as JSON. A body that is not JSON is returned as a JSON string.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|_| Value::String(self.text()))
@@ -317,7 +317,7 @@ impl Answer {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The `message` of a Status.
+    /// The `message` field of a `Status` response.
     #[must_use]
     pub fn message(&self) -> String {
         self.json()["message"]
@@ -327,18 +327,18 @@ impl Answer {
     }
 }
 
-/// The API for tests that do one thing after the other: a connection for each request, so that a
-/// server's restart in between goes unnoticed.
+/// A blocking API client for sequential tests. It opens a new connection for each request, so it keeps working across
+/// server restarts.
 pub struct Api {
     identity: Identity,
     runtime: tokio::runtime::Runtime,
 }
 
 impl Api {
-    /// Asks as `identity`.
+    /// Creates a client that connects as `identity`.
     ///
     /// # Panics
-    /// If the machine has no resources for a runtime.
+    /// If the Tokio runtime cannot be created.
     #[must_use]
     pub fn new(identity: Identity) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -351,26 +351,26 @@ impl Api {
     /// Sends one request.
     ///
     /// # Errors
-    /// The server can't be reached or did not answer.
+    /// If the server is unreachable or does not respond.
     pub fn try_send(&self, call: &Call) -> Result<Answer, String> {
         self.runtime
             .block_on(async { self.identity.connect().await?.send(call).await })
     }
 
-    /// Sends one request to a server that must answer.
+    /// Sends one request.
     ///
     /// # Panics
-    /// If it does not.
+    /// If the server is unreachable or does not respond.
     #[must_use]
     pub fn send(&self, call: &Call) -> Answer {
         self.try_send(call)
             .unwrap_or_else(|why| panic!("{} {}: {why}", call.method, call.path))
     }
 
-    /// An object or list that must be there.
+    /// Gets an object or a list.
     ///
     /// # Panics
-    /// If it is not.
+    /// If the status is not 200.
     #[must_use]
     pub fn get(&self, path: &str) -> Value {
         let answer = self.send(&Call::get(path));
@@ -381,7 +381,7 @@ impl Api {
     /// Creates an object and returns it as stored.
     ///
     /// # Panics
-    /// If it is refused.
+    /// If the status is not 201.
     pub fn create(&self, path: &str, object: &Value) -> Value {
         let answer = self.send(&Call::post(path, object));
         assert_eq!(answer.status, 201, "POST {path}: {}", answer.text());

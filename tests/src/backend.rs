@@ -1,5 +1,5 @@
-//! A backend without a container that speaks what a gateway has to carry: HTTP, WebSocket, server-sent
-//! events, gRPC. It runs in this process, at the address that this machine has in its network.
+//! An in-process backend for gateway tests that serves HTTP, WebSocket, server-sent events and gRPC. It listens on this
+//! machine's network address.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpListener};
@@ -20,41 +20,41 @@ use tokio::sync::mpsc;
 
 use crate::upstream::own_address;
 
-/// The key of a WebSocket's beginning, and what it must be answered with: RFC 6455's example.
+/// The `Sec-WebSocket-Key` from the example in RFC 6455.
 pub const WEBSOCKET_KEY: &str = "dGhlIHNhbXBsZSBub25jZQ==";
-/// The answer.
+/// The `Sec-WebSocket-Accept` value that matches [`WEBSOCKET_KEY`].
 pub const WEBSOCKET_ACCEPT: &str = "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=";
 
-/// Where gRPC's health check is.
+/// The path of the gRPC health check.
 pub const HEALTH_PATH: &str = "/grpc.health.v1.Health/Check";
-/// An empty request for it: not compressed, no bytes.
+/// An empty, uncompressed gRPC health check request.
 pub const HEALTH_REQUEST: &[u8] = &[0, 0, 0, 0, 0];
-/// Its answer: two bytes that say `status: SERVING`.
+/// The gRPC health check response: a two-byte message for `status: SERVING`.
 pub const HEALTH_SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
-/// What a body is made of, as it comes.
+/// A stream of body frames.
 type Frames = mpsc::Receiver<Frame<Bytes>>;
 
-/// The backend; it ends with this.
+/// A running backend. It stops when dropped.
 pub struct Backend {
-    /// Where it is reached.
+    /// The listen address.
     pub address: SocketAddr,
     events: mpsc::Sender<Frame<Bytes>>,
     _runtime: Runtime,
 }
 
-/// What it answers from.
+/// The state shared by the request handlers.
 struct Source {
     name: &'static str,
-    /// The events of the first who asks for them.
+    /// The event stream, which the first request for `/events` takes.
     events: Mutex<Option<Frames>>,
 }
 
 impl Backend {
-    /// Starts one; `name` is what it says to everybody who asks for nothing special.
+    /// Starts a backend that responds with `name` on all paths without a special handler.
     ///
     /// # Panics
-    /// If the machine has no port or no runtime for it.
+    /// If the listener or the runtime cannot be created.
     #[must_use]
     pub fn start(name: &'static str) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -80,13 +80,15 @@ impl Backend {
         }
     }
 
-    /// Sends one event to whoever asked for them.
+    /// Sends one server-sent event to the client of `/events`.
     ///
     /// # Panics
-    /// If nobody did, or does any more.
+    /// If that client has disconnected.
     pub fn send_event(&self, text: &str) {
         let frame = Frame::data(format!("data: {text}\n\n").into());
-        self.events.blocking_send(frame).expect("somebody listens");
+        self.events
+            .blocking_send(frame)
+            .expect("the event stream is open");
     }
 }
 
@@ -97,7 +99,7 @@ async fn accept(listener: TcpListener, source: Arc<Source>) {
         let source = Arc::clone(&source);
         tokio::spawn(async move {
             let service = service_fn(move |request| answer(Arc::clone(&source), request));
-            // Who asked may go at any time.
+            // Ignore errors: the client may disconnect at any time.
             auto::Builder::new(TokioExecutor::new())
                 .serve_connection_with_upgrades(TokioIo::new(stream), service)
                 .await
@@ -139,7 +141,7 @@ fn events(source: &Source) -> Response<Parts> {
     response
 }
 
-/// Becomes a WebSocket that says back whatever it hears.
+/// Upgrades the connection to a WebSocket that echoes each message.
 fn chat(mut request: Request<Incoming>) -> Response<Parts> {
     let headers = request.headers();
     if headers.get(header::SEC_WEBSOCKET_KEY) != Some(&HeaderValue::from_static(WEBSOCKET_KEY)) {
@@ -167,7 +169,7 @@ fn chat(mut request: Request<Incoming>) -> Response<Parts> {
     response
 }
 
-/// The text of one short frame of a client, who masks it; nothing at the end.
+/// Reads and unmasks one short client frame; `None` at the end of the stream.
 async fn hear(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<Vec<u8>> {
     let mut head = [0; 6];
     stream.read_exact(&mut head).await.ok()?;
@@ -181,14 +183,14 @@ async fn hear(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<Vec<u8
     Some(text)
 }
 
-/// A short text as one frame of a server.
+/// Encodes a short text as an unmasked server frame.
 fn spoken(text: &[u8]) -> Vec<u8> {
     const TEXT_WHOLE: u8 = 0x81;
     let length = u8::try_from(text.len()).unwrap_or_default();
     [&[TEXT_WHOLE, length], text].concat()
 }
 
-/// A short text as one frame of a client, with a mask.
+/// Encodes a short text as a masked client frame.
 #[must_use]
 pub fn masked(text: &[u8]) -> Vec<u8> {
     const MASK: [u8; 4] = [1, 2, 3, 4];
@@ -226,15 +228,15 @@ async fn health(request: Request<Incoming>) -> Response<Parts> {
     response
 }
 
-/// A body whose parts come one by one.
+/// A response body that streams frames from a channel.
 struct Parts(Frames);
 
 impl Parts {
-    /// One whose parts are all there.
+    /// A body with a fixed list of frames.
     fn of<const COUNT: usize>(frames: [Frame<Bytes>; COUNT]) -> Self {
         let (put, take) = mpsc::channel(COUNT);
         for frame in frames {
-            // There is room for exactly these.
+            // This cannot fail: the channel's capacity equals the number of frames.
             put.try_send(frame).unwrap_or_default();
         }
         Self(take)

@@ -16,22 +16,25 @@ pub use proxy::{Fault, Proxy, Request};
 const KEY_ID: &str = "skiff-tests";
 const SECRET_KEY: &str = "open-sesame";
 
-/// A running server. Its data goes with it.
+/// A running MinIO server. Its data is deleted when it is dropped.
 pub struct Minio {
     _process: Process,
     folder: tempfile::TempDir,
-    /// `127.0.0.1:PORT`.
+    /// The listen address: `127.0.0.1:PORT`.
     pub address: String,
 }
 
 impl Minio {
-    /// Starts one with the bucket `plain`, and the bucket `locked` with Object Lock and a default retention.
+    /// Starts a server with two buckets: `plain`, and `locked` with Object Lock and a default retention.
     ///
     /// # Panics
     /// If it does not start.
     #[must_use]
     pub fn start() -> Self {
-        let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address());
+        let (folder, address) = (
+            tempfile::tempdir().expect("a temporary directory"),
+            free_address(),
+        );
         let mut command = Command::new(installed("minio/bin/minio"));
         command.args(["server", "--quiet", "--address", &address]);
         command.arg(folder.path().join("data"));
@@ -40,7 +43,7 @@ impl Minio {
             ("MINIO_ROOT_PASSWORD", SECRET_KEY),
             ("MINIO_UPDATE", "off"),
             ("MINIO_BROWSER", "off"),
-            // It allocates little memory in advance.
+            // Keeps MinIO from preallocating much memory.
             ("MINIO_CI_CD", "on"),
         ]);
         let minio = Self {
@@ -60,16 +63,16 @@ impl Minio {
         minio
     }
 
-    /// The entries of Skiff's Secret with the permanent keys.
+    /// The entries for Skiff's S3 Secret, with the permanent keys.
     #[must_use]
     pub fn keys(&self) -> Value {
         json!({"AWS_ACCESS_KEY_ID": KEY_ID, "AWS_SECRET_ACCESS_KEY": SECRET_KEY})
     }
 
-    /// The same with new temporary keys, from STS.
+    /// Like [`Self::keys`], with new temporary keys from STS.
     ///
     /// # Panics
-    /// If the server issues none.
+    /// If the server issues no keys.
     #[must_use]
     pub fn temporary_keys(&self) -> Value {
         let said = self.curl("sts", "/", &["-d", "Action=AssumeRole&Version=2011-06-15"]);
@@ -82,10 +85,10 @@ impl Minio {
             "AWS_SESSION_TOKEN": element("SessionToken")})
     }
 
-    /// A request as the administrator, with further arguments of `curl`. Returns the body.
+    /// Sends a request as the administrator and returns the response body. `args` are passed to `curl`.
     ///
     /// # Panics
-    /// If it fails.
+    /// If the request fails.
     pub fn ask(&self, target: &str, args: &[&str]) -> String {
         let args = [&["-Hx-amz-content-sha256: UNSIGNED-PAYLOAD"], args].concat();
         self.curl("s3", target, &args)
@@ -111,7 +114,7 @@ impl Minio {
     }
 }
 
-/// Skiff's Secret for an endpoint and keys.
+/// Builds Skiff's S3 Secret from an endpoint and keys.
 #[must_use]
 pub fn secret(endpoint: &str, mut keys: Value) -> Value {
     keys["AWS_ENDPOINT_URL"] = endpoint.into();

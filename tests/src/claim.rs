@@ -1,15 +1,16 @@
-//! What tests that run side by side must not share: subnets, ranges of addresses, ports.
+//! Reserves resources that concurrent tests must not share: subnets, address ranges and ports.
 //!
-//! A claim is a socket in the abstract namespace (unix(7)). The kernel gives each name to one process, and takes it
-//! back when that ends, however it ends.
+//! A reservation is a socket in the abstract namespace (unix(7)). The kernel gives each name to one process, and
+//! releases it when that process exits for any reason.
 
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener};
 
-/// The first of the candidates that nobody has claimed, this process included. It is ours until the process ends.
+/// Reserves and returns the first candidate that no process, including this one, has reserved. The reservation lasts
+/// until the process exits.
 ///
 /// # Panics
-/// If all of them are taken.
+/// If all candidates are taken.
 pub(crate) fn first<T: std::fmt::Display>(
     kind: &str,
     candidates: impl IntoIterator<Item = T>,
@@ -23,7 +24,8 @@ pub(crate) fn first<T: std::fmt::Display>(
     found.unwrap_or_else(|| panic!("no {kind} is free"))
 }
 
-/// All numbers of a range, from a place that depends on the process: a test does not get what the last one just had.
+/// All numbers of a range, starting at an offset derived from the pid, so that a test does not reuse what the previous
+/// test just released.
 pub(crate) fn rotated(range: std::ops::Range<u16>) -> impl Iterator<Item = u16> {
     let (count, start) = (range.len(), std::process::id() as usize);
     range.cycle().skip(start % count).take(count)

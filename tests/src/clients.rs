@@ -1,7 +1,7 @@
-//! Third-party clients: tables of their commands, and the page that records the results.
+//! Runs tables of commands with third-party clients, and checks the results against `docs/compatibility.md`.
 //!
-//! A row of a table is `SHELL COMMAND => WORDS IT PRINTS`; the words are optional. A row that starts
-//! with `>` prepares or checks something: it is repeated until it works, and is not on the page.
+//! A table row is `SHELL COMMAND => EXPECTED OUTPUT`, where the expected output is optional. A row that starts with `>`
+//! is a setup step or check: it is retried until it succeeds, and is not recorded in the document.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,10 +13,10 @@ use crate::given::BUSYBOX;
 use crate::skiff::{Said, root, run};
 use crate::wait;
 
-/// Ends a client that hangs, so that the test can name the command and clean up.
+/// The timeout for a client command, so that the test can name a hanging command and clean up.
 const COMMAND_MAX: &str = "150s";
 
-/// A file of the clients that `cargo xtask test` installs.
+/// The path of a client file that `cargo xtask test` has installed.
 ///
 /// # Panics
 /// If the file is missing.
@@ -24,20 +24,23 @@ const COMMAND_MAX: &str = "150s";
 pub fn installed(name: &str) -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let path = root().join(target).join("clients").join(name);
-    assert!(path.exists(), "no {name}: run `cargo xtask test`");
+    assert!(
+        path.exists(),
+        "{name} is not installed: run `cargo xtask test`"
+    );
     path
 }
 
-/// A script, table or manifest in `tests/clients/`.
+/// The path of a script, table or manifest in `tests/clients/`.
 #[must_use]
 pub fn fixture(name: impl AsRef<Path>) -> PathBuf {
     root().join("tests/clients").join(name)
 }
 
-/// Runs a command as the admin, in a copy of `tests/clients/`, with one client first on the `PATH`.
+/// Runs a command as the admin, in a copy of `tests/clients/`, with `client` first on the `PATH`.
 ///
 /// # Panics
-/// If the command hangs.
+/// If the command times out.
 pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
     let home = cluster.folder().join("home");
     if !home.exists() {
@@ -61,10 +64,10 @@ pub fn shell(cluster: &Cluster, client: &str, line: &str) -> Said {
     said
 }
 
-/// Runs a table, and returns its rows for the page.
+/// Runs a table, and returns its result rows for the compatibility document.
 ///
 /// # Panics
-/// If a row with `>` never works.
+/// If a row with `>` never succeeds.
 #[must_use]
 pub fn run_table(cluster: &Cluster, client: &str, table: &str) -> Vec<String> {
     let table = fs::read_to_string(fixture(table)).expect("read the table");
@@ -124,6 +127,6 @@ pub fn assert_section(title: &str, rows: &[String]) {
     let new: Vec<_> = seen.lines().filter(|row| !written.contains(row)).collect();
     assert!(
         seen == written,
-        "{title}: {path:?} differs (SNAPSHOTS=overwrite renews it): {new:#?}"
+        "{title}: {path:?} differs (update it with SNAPSHOTS=overwrite): {new:#?}"
     );
 }

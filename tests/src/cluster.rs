@@ -1,5 +1,5 @@
-//! Whole clusters of real processes: `skiff dev`, or a server with agents that can be killed one by
-//! one. Node names carry a prefix of the cluster's own, and by them everything is removed at the end.
+//! Test clusters of real processes: `skiff dev`, or servers with agents that can be killed individually. Each cluster
+//! has a unique node name prefix, and everything it created is removed when it is dropped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,47 +23,48 @@ mod servers;
 pub use ground::{free_address, free_range};
 pub use servers::{Joined, members};
 
-/// A server on a loaded machine; the target of half a second is the benchmark's matter.
+/// The timeout for a server to start on a loaded machine. The half-second startup goal is checked by the benchmarks
+/// instead.
 pub const UP_MAX: Duration = Duration::from_secs(20);
-/// Whatever includes starting containers on two shared cores.
+/// The timeout for anything that involves starting containers on two shared cores.
 pub const PODS_MAX: Duration = Duration::from_secs(60);
 
-/// A server process, its agents, and where they keep their data.
+/// A test cluster: its server and agent processes, and their data directories.
 pub struct Cluster {
-    /// Starts every node's name, and is no other cluster's.
+    /// The prefix of every node name, unique to this cluster.
     pub prefix: String,
-    /// Where the server listens.
+    /// The first server's listen address.
     pub address: String,
-    /// The Engine that agents use unless told otherwise.
+    /// The Docker daemon that agents use by default.
     pub engine: Engine,
-    /// The server, or the whole of a `skiff dev`.
+    /// The first server, or the `skiff dev` process.
     pub server: Process,
     joined: Vec<Joined>,
     agents: Vec<(String, Process)>,
     server_args: Vec<String>,
-    /// The range of its pods' addresses: two clusters on one Engine must not share any.
+    /// The pod CIDR. Clusters on the same Docker daemon must not overlap.
     pods: String,
-    /// The label of its containers, once its server is up. It stays when the CA is replaced.
+    /// The instance label of the cluster's containers, known once the server is up. It does not change on CA rotation.
     label: Option<String>,
     data: PathBuf,
-    /// What the servers run on.
+    /// The environment in which the servers run.
     ground: Ground,
-    // Dropped last: it holds everybody's data.
+    // Dropped last, because it holds the data of all processes.
     folder: tempfile::TempDir,
 }
 
-/// What the servers of a cluster run on.
+/// The environment in which a cluster's servers run.
 enum Ground {
-    /// This host and its disk.
+    /// This machine, with its normal disk.
     Here,
-    /// A host of its own for each.
+    /// A separate simulated host for each server.
     Hosts(Hosts),
-    /// This host, and a disk that takes its time.
+    /// This machine, with a simulated slow disk.
     SlowDisk(SlowDisk),
 }
 
 impl Ground {
-    /// Where a server can listen.
+    /// A listen address for server `number`.
     fn address(&self, number: usize) -> String {
         match self {
             Self::Here | Self::SlowDisk(_) => free_address(),
@@ -71,7 +72,7 @@ impl Ground {
         }
     }
 
-    /// `skiff` as a server's process, its arguments to follow.
+    /// The `skiff` command for server `number`, without arguments.
     fn command(&self, number: usize) -> Command {
         let binary = skiff::binary();
         match self {
@@ -87,44 +88,44 @@ impl Ground {
 }
 
 impl Cluster {
-    /// One server, no node.
+    /// Starts one server and no nodes.
     #[must_use]
     pub fn server() -> Self {
         Self::server_with(&[])
     }
 
-    /// One server with further flags, no node.
+    /// Starts one server with extra flags, and no nodes.
     #[must_use]
     pub fn server_with(flags: &[&str]) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("server");
         Self::start("server", &data, folder, flags, Ground::Here)
     }
 
-    /// One server whose data lies in a folder of the caller's.
+    /// Starts one server with the given data directory.
     #[must_use]
     pub fn server_in(data: &Path) -> Self {
         Self::start(
             "server",
             data,
-            tempfile::tempdir().expect("a temporary folder"),
+            tempfile::tempdir().expect("a temporary directory"),
             &[],
             Ground::Here,
         )
     }
 
-    /// One server on the data directory of an existing cluster, which has its address ranges already.
+    /// Starts one server on the data directory of an existing cluster, which already has its address ranges.
     #[must_use]
     pub fn server_on_stored(data: &Path) -> Self {
-        // It names the address that the server had before; the harness waits for the new one.
+        // Remove the old kubeconfig, which has the previous address. The harness waits for a new one.
         fs::remove_file(data.join("admin.kubeconfig")).unwrap_or_default();
         Self::server_in(data)
     }
 
-    /// `skiff dev` with some nodes.
+    /// Starts `skiff dev` with this many nodes, and waits until they are ready.
     #[must_use]
     pub fn dev(nodes: usize) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("dev");
         let nodes_args = ["--nodes", &nodes.to_string()];
         let cluster = Self::start("dev", &data, folder, &nodes_args, Ground::Here);
@@ -132,7 +133,7 @@ impl Cluster {
         cluster
     }
 
-    /// One server, and agents called `PREFIX-1` and so on, all ready.
+    /// Starts one server and the agents `PREFIX-1`, `PREFIX-2` and so on, and waits until all are ready.
     #[must_use]
     pub fn with_agents(count: usize) -> Self {
         let mut cluster = Self::server();
@@ -181,24 +182,24 @@ impl Cluster {
         cluster
     }
 
-    /// The range of its pods' addresses.
+    /// The cluster's pod CIDR.
     #[must_use]
     pub fn pod_cidr(&self) -> &str {
         &self.pods
     }
 
-    /// Starts the server again with the same arguments and waits for its API.
+    /// Restarts the server with the same arguments and waits for its API.
     pub fn restart_server(&mut self) {
         self.start_server();
         self.wait_until_up();
     }
 
-    /// Starts the server again with the same arguments.
+    /// Restarts the server with the same arguments, without waiting.
     pub fn start_server(&mut self) {
         self.start_server_with(&[]);
     }
 
-    /// As [`Self::start_server`], with further environment variables.
+    /// Like [`Self::start_server`], with extra environment variables.
     pub fn start_server_with(&mut self, variables: &[(&str, &str)]) {
         let mut command = self.ground.command(0);
         command.envs(variables.iter().copied());
@@ -209,40 +210,40 @@ impl Cluster {
         );
     }
 
-    /// Waits until the API answers `/readyz`.
+    /// Waits until `/readyz` succeeds.
     ///
     /// # Panics
-    /// If the server ends instead, or takes too long.
+    /// If the server exits or the wait times out.
     pub fn wait_until_up(&mut self) {
         self.wait_for_server(0);
     }
 
-    /// Starts an agent of that name; one that ran before must have been killed.
+    /// Starts an agent with this name. An earlier agent of the same name must have been killed.
     pub fn add_agent(&mut self, name: &str) {
         self.add_agent_with(name, &[]);
     }
 
-    /// Starts an agent with further flags.
+    /// Starts an agent with extra flags.
     ///
     /// # Panics
-    /// If the server wrote no token for agents.
+    /// If the server has not written an agent token.
     pub fn add_agent_with(&mut self, name: &str, flags: &[&str]) {
         let mut command = Command::new(skiff::binary());
         command.args(self.agent_args(name)).args(flags);
         self.start_agent(name, &mut command);
     }
 
-    /// Starts an agent by a command line of the caller's, which ends in [`Self::agent_args`].
+    /// Starts an agent with a custom command, which must include [`Self::agent_args`].
     pub fn start_agent(&mut self, name: &str, command: &mut Command) {
         let process = Process::start(name, command, self.folder.path());
         self.agents.retain(|(known, _)| known != name);
         self.agents.push((name.to_owned(), process));
     }
 
-    /// The arguments that make `skiff` this cluster's agent `name`.
+    /// The `skiff` arguments that start the agent `name` for this cluster.
     ///
     /// # Panics
-    /// If the server wrote no token for agents.
+    /// If the server has not written an agent token.
     #[must_use]
     pub fn agent_args(&self, name: &str) -> Vec<String> {
         let kept = self.first_kept();
@@ -273,10 +274,10 @@ impl Cluster {
         let found = self.agents.iter_mut().find(|(known, _)| known == name);
         found
             .map(|(_, process)| process)
-            .unwrap_or_else(|| panic!("no agent is called {name}"))
+            .unwrap_or_else(|| panic!("no agent is named {name}"))
     }
 
-    /// Waits until so many nodes are Ready, and the scheduler knows it.
+    /// Waits until exactly `count` nodes are Ready and have lost their not-ready taint.
     pub fn wait_for_nodes(&self, count: usize) {
         wait::until(&format!("{count} nodes are Ready"), UP_MAX, || {
             let nodes = self.api().get("/api/v1/nodes");
@@ -286,44 +287,44 @@ impl Cluster {
             if ready == count {
                 Ok(())
             } else {
-                Err(format!("{ready} are"))
+                Err(format!("{ready} are Ready"))
             }
         });
     }
 
-    /// Everybody's logs and data.
+    /// The temporary directory with the logs and data of all processes.
     #[must_use]
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The server's data.
+    /// The first server's data directory.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// The kubeconfig that may do everything; it names the first server that has its data.
+    /// The admin kubeconfig of the first server that still has its data directory.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
         self.kubeconfig_of(self.first_kept())
     }
 
-    /// The API as the admin.
+    /// An API client with admin rights.
     #[must_use]
     pub fn api(&self) -> Api {
         Api::new(Identity::of(&self.kubeconfig()))
     }
 
-    /// `skiff ARGS…` as the admin; `line` is split at spaces.
+    /// Runs `skiff` as the admin. `line` is split at spaces into arguments.
     pub fn skiff(&self, line: &str) -> Said {
         skiff::skiff(&self.kubeconfig(), line)
     }
 
-    /// Writes a manifest to a file that the test can apply.
+    /// Writes a file, such as a manifest, to the temporary directory and returns its path.
     ///
     /// # Panics
-    /// If it can't be written.
+    /// If the write fails.
     #[must_use]
     pub fn file(&self, name: &str, text: &str) -> String {
         let path = self.folder.path().join(name);
@@ -331,15 +332,14 @@ impl Cluster {
         path.display().to_string()
     }
 
-    /// Pods of a namespace with a label, as the API has them.
+    /// Lists the pods in a namespace that match a label selector.
     #[must_use]
     pub fn pods(&self, namespace: &str, selector: &str) -> Vec<Value> {
         let path = format!("/api/v1/namespaces/{namespace}/pods?labelSelector={selector}");
         items(&self.api().get(&path)).cloned().collect()
     }
 
-    /// Waits until exactly so many pods with a label are Ready and none is on its way out, and
-    /// returns them.
+    /// Waits until exactly `count` pods match the selector, all Ready and none terminating, and returns them.
     pub fn wait_for_pods(&self, namespace: &str, selector: &str, count: usize) -> Vec<Value> {
         wait::until(
             &format!("{count} pods {selector} are Ready"),
@@ -362,15 +362,15 @@ impl Cluster {
         )
     }
 
-    /// The label that all of this cluster's containers and networks carry. Node names alone do not
-    /// do: every `skiff dev` has a `node-1`.
+    /// The instance label on all of this cluster's containers and networks. Node names are not unique enough: every
+    /// `skiff dev` has a `node-1`.
     #[must_use]
     pub fn instance(&self) -> String {
         let label = self.label.clone();
         label.unwrap_or_else(|| instance_label(&self.data_of(self.first_kept())))
     }
 
-    /// Containers on one node, sandboxes counted.
+    /// The containers on one node, including sandboxes.
     #[must_use]
     pub fn containers_on(&self, node: &str, also_stopped: bool) -> Vec<String> {
         let node = format!("{NODE_LABEL}={node}");
@@ -381,7 +381,7 @@ impl Cluster {
         found
     }
 
-    /// Running containers of one pod, its sandbox not counted.
+    /// The running containers of one pod, excluding its sandbox.
     #[must_use]
     pub fn containers_of(&self, pod: &Value) -> Vec<String> {
         let uid = format!("io.skiff.uid={}", text(&pod["metadata"]["uid"]));
@@ -407,8 +407,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Removes what the nodes of a cluster have left behind once its processes are gone: those that
-/// answer names, containers, packet rules.
+/// Removes what a cluster's nodes leave behind after their processes have exited: DNS servers, containers and firewall
+/// rules.
 pub fn forget(engine: &Engine, instance: &str, data: &Path, pods: &str) {
     resolvers::end_all(data);
     engine.remove(instance);
@@ -416,10 +416,10 @@ pub fn forget(engine: &Engine, instance: &str, data: &Path, pods: &str) {
     ground::forget_network(name, pods);
 }
 
-/// The label of a cluster that has its first CA, by the data directory of its server.
+/// Derives a cluster's instance label from its server's data directory. Valid only before any CA rotation.
 ///
 /// # Panics
-/// If there is no token for agents, whose last part is the hash of the cluster's CA.
+/// If the agent token, which ends with the hash of the CA, is missing.
 #[must_use]
 pub fn instance_label(data: &Path) -> String {
     let token = fs::read_to_string(data.join("agent.token")).expect("read agent.token");
@@ -430,18 +430,18 @@ pub fn instance_label(data: &Path) -> String {
     )
 }
 
-/// The items of a list.
+/// The items of a list response.
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list["items"].as_array().into_iter().flatten()
 }
 
-/// A JSON text, or nothing.
+/// A JSON string's value; empty for other types.
 #[must_use]
 pub fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
-/// The status of a condition, or nothing.
+/// The status of an object's condition; empty if the condition is missing.
 #[must_use]
 pub fn condition(object: &Value, kind: &str) -> String {
     let conditions = object["status"]["conditions"]
@@ -455,7 +455,7 @@ pub fn condition(object: &Value, kind: &str) -> String {
         .unwrap_or_default()
 }
 
-/// A pod in one line, for messages.
+/// A one-line summary of a pod, for failure messages.
 #[must_use]
 pub fn summary(pod: &Value) -> String {
     let status = &pod["status"];
@@ -477,7 +477,7 @@ pub fn summary(pod: &Value) -> String {
     )
 }
 
-/// A prefix that no other test uses: process and time.
+/// A unique name prefix, from the pid and the current time.
 fn unique_prefix() -> String {
     let now = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -485,7 +485,7 @@ fn unique_prefix() -> String {
     format!("t{}-{:x}", std::process::id(), now.subsec_nanos() >> 8)
 }
 
-/// Whether a node still has the taint of one that is not ready. It goes a moment after the condition has changed.
+/// Whether a node still has the not-ready taint, which is removed shortly after its condition changes.
 fn is_held_back(node: &Value) -> bool {
     let mut taints = node["spec"]["taints"].as_array().into_iter().flatten();
     taints.any(|taint| taint["key"] == "node.kubernetes.io/not-ready")

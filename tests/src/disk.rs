@@ -1,4 +1,4 @@
-//! A small file system of its own, in a file: it can be filled, and its power can be cut.
+//! A small loop-mounted file system, for simulating a full disk or a power cut.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,30 +6,30 @@ use std::process::Command;
 
 use crate::skiff::run;
 
-/// How long ext4 may keep what was not synced to itself; long, so that a power cut is harsh.
+/// The ext4 commit interval. It is long, so that a power cut loses as much unsynced data as possible.
 const COMMIT_SECONDS: u32 = 60;
 
-/// An ext4 file system in a file, mounted.
+/// A mounted ext4 file system, backed by an image file.
 pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
-    // Dropped last: the mount point lies in it.
+    // Dropped last, because it contains the mount point.
     folder: tempfile::TempDir,
 }
 
 impl Disk {
-    /// Makes and mounts an empty one.
+    /// Creates and mounts an empty file system.
     ///
     /// # Panics
-    /// Without root, ext4's tools or loop devices.
+    /// Without root, the ext4 tools or loop devices.
     #[must_use]
     pub fn new(size_mb: u64) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let image = folder.path().join("disk.img");
-        let file = fs::File::create(&image).expect("make the disk's file");
+        let file = fs::File::create(&image).expect("create the disk image");
         file.set_len(size_mb * 1024 * 1024)
-            .expect("size the disk's file");
-        // No reserved blocks: "full" must mean the same for root as for anybody.
+            .expect("set the disk image's size");
+        // Reserve no blocks, so that the disk is full for root when it is full for other users.
         let made = run(Command::new("mkfs.ext4")
             .args(["-q", "-F", "-m", "0"])
             .arg(&image));
@@ -37,14 +37,14 @@ impl Disk {
         Self::mounted(image, folder)
     }
 
-    /// What a power cut at this moment would leave: a copy of the disk's blocks, without anything
-    /// that is only in memory. Freeze the writer first, so that the copy is of one moment.
+    /// Simulates a power cut: mounts a copy of the disk's blocks, without the data that is still only in memory. Freeze
+    /// the writer first, so that the copy is consistent.
     ///
     /// # Panics
-    /// If the copy can't be made or mounted.
+    /// If copying or mounting fails.
     #[must_use]
     pub fn after_power_cut(&self) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let image = folder.path().join("disk.img");
         let copied = run(Command::new("cp")
             .arg("--sparse=always")
@@ -56,7 +56,7 @@ impl Disk {
 
     fn mounted(image: PathBuf, folder: tempfile::TempDir) -> Self {
         let mount = folder.path().join("mount");
-        fs::create_dir(&mount).expect("make the mount point");
+        fs::create_dir(&mount).expect("create the mount point");
         let options = format!("loop,commit={COMMIT_SECONDS}");
         let done = run(Command::new("mount")
             .args(["-o", &options])
@@ -70,13 +70,13 @@ impl Disk {
         }
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount
     }
 
-    /// Its own folder, outside of the file system.
+    /// A temporary directory outside the mounted file system.
     #[must_use]
     pub fn outside(&self) -> &Path {
         self.folder.path()
@@ -85,7 +85,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // Lazy: a process that a failing test left behind must not keep the mount.
+        // Unmount lazily, so that a process left behind by a failed test cannot keep the mount.
         let done = run(Command::new("umount").arg("--lazy").arg(&self.mount));
         if done.code != 0 {
             eprintln!("umount {}: {}", self.mount.display(), done.err);

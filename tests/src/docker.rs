@@ -1,4 +1,4 @@
-//! The Docker Engine as the tests see it: facts by `docker`, independent of Skiff's own client.
+//! Inspects and controls Docker through the `docker` command, independently of Skiff's own client.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -7,36 +7,36 @@ use std::time::{Duration, Instant};
 
 use crate::skiff::{Said, run};
 
-/// The label by which everything of one cluster is found.
+/// The label that identifies the cluster of a container or network.
 pub const INSTANCE_LABEL: &str = "io.skiff.instance";
-/// The label by which everything of a node is found.
+/// The label that identifies the node of a container or network.
 pub const NODE_LABEL: &str = "io.skiff.node";
 
-/// What test images can run beside a shell's own words.
+/// The busybox applets that are linked into test images.
 const APPLETS: [&str; 12] = [
     "sh", "sleep", "cat", "echo", "true", "false", "mkdir", "rm", "wget", "nc", "httpd", "id",
 ];
 
-/// How long removing what a test left may take.
+/// The time limit for removing a test's containers and networks.
 const REMOVE_MAX: Duration = Duration::from_secs(30);
 
-/// One Engine, by its socket.
+/// Runs `docker` commands against one Docker daemon.
 #[derive(Clone, Debug, Default)]
 pub struct Engine {
-    /// `unix:///path`, or nothing for the machine's own.
+    /// The daemon's socket as `unix:///path`; `None` for this machine's default daemon.
     pub host: Option<String>,
 }
 
 impl Engine {
-    /// `docker ARGS…`.
+    /// Runs `docker` with these arguments.
     pub fn docker(&self, args: &[&str]) -> Said {
         run(self.command().args(args))
     }
 
-    /// Ids of the containers with a label, by default only running ones.
+    /// The ids of the containers that have all of these labels. Includes stopped ones only if `also_stopped` is set.
     ///
     /// # Panics
-    /// If the Engine does not answer.
+    /// If Docker does not respond.
     #[must_use]
     pub fn containers(&self, labels: &[&str], also_stopped: bool) -> Vec<String> {
         let mut command = self.command();
@@ -50,7 +50,7 @@ impl Engine {
         run(&mut command).ok().lines().map(str::to_owned).collect()
     }
 
-    /// A fact of a container by a template of `docker inspect`.
+    /// The output of `docker inspect --format` for a container.
     ///
     /// # Panics
     /// If there is no such container.
@@ -62,13 +62,13 @@ impl Engine {
             .to_owned()
     }
 
-    /// Ends containers as a crash would.
+    /// Kills containers, simulating a crash.
     ///
     /// # Panics
-    /// If the Engine refuses.
+    /// If Docker returns an error.
     pub fn kill(&self, containers: &[String]) {
         for container in containers {
-            // Whatever ended by itself in the meantime is what was wanted.
+            // Tolerate containers that have already exited.
             let said = self.docker(&["kill", container]);
             let gone =
                 said.err.contains("No such container") || said.err.contains("is not running");
@@ -76,8 +76,8 @@ impl Engine {
         }
     }
 
-    /// Removes all containers and networks with a label. Best effort within a bound: the test's own
-    /// verdict must not be hidden by the clean-up's.
+    /// Removes all containers and networks with a label. Best effort, with a time limit: a cleanup failure must not
+    /// hide the test's result.
     pub fn remove(&self, label: &str) {
         let label = format!("label={label}");
         let began = Instant::now();
@@ -96,24 +96,24 @@ impl Engine {
                 if found.trim().is_empty() || began.elapsed() > REMOVE_MAX {
                     break;
                 }
-                // The Engine refuses what it is about to remove already, and networks whose last
-                // container is not quite gone: hence the loop.
+                // Docker refuses to remove a container that is already being removed, or a network that still has one.
+                // The loop retries.
                 run(self.command().args(remove).args(found.lines()));
             }
         }
     }
 
-    /// Makes an image with a static busybox and nothing else. A tag that exists is kept.
+    /// Creates an image that contains only a static busybox, unless the tag already exists.
     ///
     /// # Panics
-    /// If the machine has no static busybox, or the Engine refuses the image.
+    /// If the machine has no static busybox, or the import fails.
     pub fn busybox_image(&self, tag: &str) {
         if self.docker(&["image", "inspect", tag]).code == 0 {
             return;
         }
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let bin = folder.path().join("bin");
-        std::fs::create_dir(&bin).expect("make bin/");
+        std::fs::create_dir(&bin).expect("create bin/");
         std::fs::copy(busybox(), bin.join("busybox")).expect("copy busybox");
         for applet in APPLETS {
             std::os::unix::fs::symlink("busybox", bin.join(applet)).expect("link an applet");
@@ -140,11 +140,11 @@ impl Engine {
         child
             .stdin
             .take()
-            .expect("a pipe was asked for")
+            .expect("stdin is piped")
             .write_all(&tar)
             .expect("send the image");
         assert!(
-            child.wait().expect("docker import ends").success(),
+            child.wait().expect("docker import exits").success(),
             "docker import {tag}"
         );
     }

@@ -1,4 +1,4 @@
-//! A Docker Engine of a test's own, beside the machine's: one that may be stopped.
+//! A private Docker daemon for one test. Unlike the machine's own daemon, it can be stopped and restarted.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,28 +12,28 @@ use crate::{claim, clients, wait};
 
 const UP_MAX: Duration = Duration::from_secs(60);
 
-/// A second dockerd with its own data, socket and containers.
+/// A separate dockerd with its own data directory, socket and containers.
 pub struct Dockerd {
     process: Process,
     folder: tempfile::TempDir,
-    /// The network namespace that it is in, if not this process's own.
+    /// The daemon's network namespace; `None` for that of this process.
     namespace: Option<PathBuf>,
     version: Version,
 }
 
-/// Which Docker a daemon runs.
+/// The Docker version that a daemon runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// The newest that Debian has: 28 or later.
+    /// The newest version that Debian packages: 28 or later.
     Newest,
     /// Docker 26, from Debian 13.
     V26,
-    /// The machine's own: 20.10 on Debian 12.
+    /// The version installed on this machine: 20.10 on Debian 12.
     System,
 }
 
 impl Version {
-    /// What test hosts run unless the test chooses: `SKIFF_TEST_DOCKER`, or else the newest.
+    /// The default version for test hosts: `SKIFF_TEST_DOCKER` if set, and otherwise the newest.
     ///
     /// # Panics
     /// If the variable has an unknown value.
@@ -60,17 +60,17 @@ impl Version {
     }
 }
 
-/// What an Engine on a host finds there.
+/// The state of IP forwarding on a host when its Docker daemon starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forwarding {
-    /// The machine forwards packets already.
+    /// Forwarding is already enabled.
     On,
-    /// It does not yet: then the Engine turns it on, and drops all that it has not allowed.
+    /// Forwarding is disabled. Docker then enables it and drops all forwarded traffic that its own rules do not allow.
     Off,
 }
 
 impl Dockerd {
-    /// Starts the machine's version and waits until it answers.
+    /// Starts this machine's version of dockerd and waits until it responds.
     ///
     /// # Panics
     /// Without root, or if it does not start.
@@ -79,7 +79,7 @@ impl Dockerd {
         Self::start_in(None, Version::System)
     }
 
-    /// Starts one on a host, with a bridge and packet rules of its own as on any machine.
+    /// Starts a daemon on a simulated host, where it creates its own bridge and firewall rules as usual.
     ///
     /// # Panics
     /// Without root, or if it does not start.
@@ -95,11 +95,11 @@ impl Dockerd {
     }
 
     fn start_in(namespace: Option<PathBuf>, version: Version) -> Self {
-        // A socket's path must be short.
+        // Use `/run`, because the path of a Unix socket must be short.
         let folder = tempfile::Builder::new()
             .prefix("eng")
             .tempdir_in("/run")
-            .expect("a folder");
+            .expect("a temporary directory");
         if namespace.is_none() {
             let bridge = bridge();
             let subnet = claim::first("subnet", claim::rotated(0..250));
@@ -118,7 +118,7 @@ impl Dockerd {
         dockerd
     }
 
-    /// Its API, for the harness.
+    /// A handle for running `docker` commands against this daemon.
     #[must_use]
     pub fn engine(&self) -> Engine {
         Engine {
@@ -126,7 +126,7 @@ impl Dockerd {
         }
     }
 
-    /// Its API, as a URL.
+    /// The URL of the daemon's socket.
     #[must_use]
     pub fn url(&self) -> String {
         format!(
@@ -135,50 +135,50 @@ impl Dockerd {
         )
     }
 
-    /// Stops it as an administrator would; it stops its containers first.
+    /// Stops the daemon gracefully. It stops its containers first.
     pub fn stop(&mut self) {
         self.process.terminate(UP_MAX);
     }
 
-    /// Kills it and starts it again, without waiting for it.
+    /// Kills the daemon and restarts it, without waiting until it responds.
     pub fn crash_and_launch(&mut self) {
         self.process.kill();
-        // Its containerd dies with it. Until that is reaped, the next start would take it for alive.
+        // Its containerd dies too. Remove the pid file, or the new daemon would consider the unreaped process alive.
         std::fs::remove_file(self.folder.path().join("exec/containerd/containerd.pid")).ok();
         self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
     }
 
-    /// From its next start on, its containers outlive it.
+    /// Enables `live-restore` from the next start, so that containers outlive the daemon.
     pub fn use_live_restore(&self) {
         self.configure(r#"{"live-restore": true}"#);
     }
 
-    /// Sets the `daemon.json` of its next start.
+    /// Sets the `daemon.json` for the next start.
     ///
     /// # Panics
-    /// If it cannot be written.
+    /// If the file cannot be written.
     pub fn configure(&self, json: &str) {
         let config = self.folder.path().join("daemon.json");
         std::fs::write(config, json).expect("write the configuration");
     }
 
-    /// Stops it and starts a version on the same data, as a package upgrade does.
+    /// Restarts the daemon as another version on the same data, as a package upgrade does.
     pub fn restart_as(&mut self, version: Version) {
         self.stop();
         self.version = version;
         self.start_again();
     }
 
-    /// Starts it again on the same data.
+    /// Starts the stopped daemon again on the same data.
     pub fn start_again(&mut self) {
         self.process = launch(&self.folder, self.namespace.as_deref(), self.version);
         self.wait();
     }
 
-    /// Waits until it answers.
+    /// Waits until the daemon responds.
     pub fn wait(&self) {
         let engine = self.engine();
-        wait::until("the second Engine answers", UP_MAX, || {
+        wait::until("the test's Docker daemon responds", UP_MAX, || {
             engine
                 .docker(&["version", "--format", "{{.Server.Version}}"])
                 .result()
@@ -192,7 +192,7 @@ impl Drop for Dockerd {
         if self.process.runs() {
             self.process.terminate(UP_MAX);
         }
-        // dockerd mounts its data folder on itself, and containers' namespaces below the other.
+        // dockerd leaves mounts behind: its data directory, and the containers' namespaces under its exec root.
         let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
         let folder = format!("{}/", self.folder.path().display());
         let of_ours = |line: &str| {
@@ -210,7 +210,7 @@ impl Drop for Dockerd {
     }
 }
 
-/// The bridge of an Engine that has no host of its own.
+/// The bridge name for a daemon that does not run on a simulated host.
 fn bridge() -> String {
     format!("eng{:x}", std::process::id())
 }
@@ -228,7 +228,7 @@ fn launch(
     let mut command = match namespace {
         None => Command::new("dockerd"),
         Some(namespace) => {
-            // Only the network's namespace: `ip netns exec` would hide the control groups.
+            // Enter only the network namespace, because `ip netns exec` would hide the cgroup mounts.
             let mut command = Command::new("nsenter");
             command.arg(format!("--net={}", namespace.display()));
             command.arg("dockerd");
@@ -236,7 +236,7 @@ fn launch(
         }
     };
     command.env("PATH", version.path());
-    // Docker 29 would refuse Debian 12's `docker` command otherwise.
+    // Without this, Docker 29 rejects Debian 12's `docker` client.
     command.env("DOCKER_MIN_API_VERSION", "1.24");
     command
         .arg("--host")
@@ -246,8 +246,8 @@ fn launch(
     command.arg("--exec-root").arg(path("exec"));
     command.arg("--pidfile").arg(path("docker.pid"));
     if namespace.is_none() {
-        // The machine's own Engine has docker0 and the firewall. Without a bridge dockerd would take docker0
-        // away from it.
+        // Leave docker0 and the firewall to the machine's own daemon. Without `--bridge`, this daemon would take over
+        // docker0.
         command.args(["--bridge", &bridge()]);
         command.args(["--iptables=false", "--ip6tables=false"]);
     }

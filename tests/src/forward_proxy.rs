@@ -1,31 +1,31 @@
-//! An HTTP proxy on loopback that only knows CONNECT, and only connects to loopback.
+//! An HTTP proxy on loopback that supports only CONNECT, and connects only to loopback.
 //!
-//! Loopback addresses are exempt from the proxy variables, so tests name their servers 0.0.0.0: that is not exempt,
-//! and a direct connection to it also stays on this machine.
+//! Loopback addresses are exempt from the proxy environment variables, so tests address their servers as 0.0.0.0. That
+//! address is not exempt, and a direct connection to it still stays on this machine.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 
-/// A running proxy; it ends with the test's process.
+/// A running proxy. It runs until the test process exits.
 pub struct ForwardProxy {
-    /// Its URL.
+    /// The proxy's URL.
     pub url: String,
     targets: Receiver<String>,
 }
 
-/// An address or URL on 127.0.0.1, written so that the proxy variables apply to it.
+/// Rewrites an address or URL on 127.0.0.1 so that the proxy environment variables apply to it.
 #[must_use]
 pub fn not_exempt(address: &str) -> String {
     address.replace("127.0.0.1", "0.0.0.0")
 }
 
 impl ForwardProxy {
-    /// Starts one.
+    /// Starts a proxy.
     ///
     /// # Panics
-    /// If there is no port for it.
+    /// If no port can be bound.
     #[must_use]
     pub fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");

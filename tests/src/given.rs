@@ -1,15 +1,15 @@
-//! Objects that several suites start from.
+//! Fixtures shared by several test suites: image names and objects.
 
 use serde_json::{Value, json};
 
-/// An image with a shell and a few tools, made by [`crate::docker::Engine::busybox_image`].
+/// An image with a shell and a few tools, created by the harness's `busybox_image`.
 pub const BUSYBOX: &str = "skiff-test/busybox:1";
-/// The demo shop, made by `cargo xtask image`.
+/// The image of the demo shop, built by `cargo xtask image`.
 pub const SHOP: &str = "skiff/shop:v1";
-/// An image that can be pulled from nowhere: nobody listens at its registry.
+/// An image that cannot be pulled, because nothing listens at its registry's address.
 pub const NO_IMAGE: &str = "127.0.0.1:1/absent:1";
 
-/// A pod that runs a shell script, and ends at once when asked to.
+/// A pod that runs a shell script and has a one-second termination grace period.
 #[must_use]
 pub fn pod(name: &str, script: &str) -> Value {
     json!({
@@ -46,12 +46,12 @@ pub fn config_map(name: &str, key: &str, value: &str) -> Value {
     })
 }
 
-/// What stays up until it is stopped.
+/// A script that runs until it is stopped.
 pub const FOREVER: &str = "exec sleep 86400";
 
 fn pod_spec(script: &str) -> Value {
     json!({
-        // A shell as a container's first process ignores SIGTERM.
+        // Keep the grace period short, because a shell that runs as pid 1 ignores SIGTERM.
         "terminationGracePeriodSeconds": 1,
         "containers": [{"name": "main", "image": BUSYBOX, "command": ["/bin/sh", "-c", script]}],
     })

@@ -1,24 +1,24 @@
-//! Several hosts on one machine: network namespaces on a switch in a namespace of its own, with
-//! cables to pull. The test's own process reaches them all by a cable of its own, which is never cut.
-//! Some of them may be on a second switch, with a router between the two.
+//! Simulates several hosts on one machine. Each host is a network namespace, linked to a bridge (the switch) in a
+//! separate namespace, and its link can be cut. The test process has its own link, which is never cut. Some hosts can
+//! be on a second switch, behind a router.
 
 use std::process::Command;
 
 use crate::claim;
 use crate::skiff::run;
 
-/// The hosts of one test.
+/// The simulated hosts of one test.
 pub struct Hosts {
     prefix: String,
     count: usize,
-    /// The third part of their addresses, so that two tests never share any.
+    /// The third octet of the hosts' addresses, unique among running tests.
     subnet: u16,
-    /// From this one on they are on the second switch.
+    /// The number of the first host on the second switch.
     far: usize,
 }
 
 impl Hosts {
-    /// So many hosts.
+    /// Creates `count` hosts on one switch.
     ///
     /// # Panics
     /// Without root, or without `ip` and `nft`.
@@ -27,7 +27,7 @@ impl Hosts {
         Self::with_far(count, count)
     }
 
-    /// So many hosts, those from number `far` on behind a router.
+    /// Creates `count` hosts. Those numbered `far` and higher are behind a router.
     ///
     /// # Panics
     /// Without root, or without `ip` and `nft`.
@@ -35,7 +35,7 @@ impl Hosts {
     pub fn with_far(count: usize, far: usize) -> Self {
         let id = std::process::id();
         let hosts = Self {
-            // Names of links have at most 15 letters.
+            // Interface names are limited to 15 characters.
             prefix: format!("k{:x}", id & 0xff_ffff),
             count,
             subnet: claim::first("subnet", claim::rotated(0..250)),
@@ -90,33 +90,33 @@ impl Hosts {
         ip(&format!("link set {own} up"));
     }
 
-    /// How many there are.
+    /// The number of hosts.
     #[must_use]
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// The address that a host has from the start.
+    /// A host's initial address.
     #[must_use]
     pub fn address(&self, number: usize) -> String {
         format!("10.{}.{}.{}", self.net(number), self.subnet, 11 + number)
     }
 
-    /// Where the hosts reach the test's own process.
+    /// The address at which the hosts reach the test process.
     #[must_use]
     pub fn own_address(&self) -> String {
         format!("10.98.{}.1", self.subnet)
     }
 
-    /// The second part of a host's address.
+    /// The second octet of a host's address.
     fn net(&self, number: usize) -> u8 {
         if number < self.far { 98 } else { 97 }
     }
 
-    /// A fact of a host, by a program that is run there.
+    /// Runs a command line on a host and returns its output.
     ///
     /// # Panics
-    /// If the program fails.
+    /// If the command fails.
     #[must_use]
     pub fn ask(&self, number: usize, line: &str) -> String {
         let mut words = line.split_whitespace();
@@ -125,7 +125,7 @@ impl Hosts {
         run(command.args(words)).ok()
     }
 
-    /// Pulls a host's cable, or plugs it in again.
+    /// Sets a host's link `up` or `down`, as if its cable were plugged in or pulled.
     pub fn plug(&self, number: usize, state: &str) {
         ip(&format!(
             "-n {} link set {} {state}",
@@ -134,11 +134,11 @@ impl Hosts {
         ));
     }
 
-    /// Gives a host another address on its link, as a new lease would, and tells which. What hangs on
-    /// the old one breaks off; the way to others stays.
+    /// Replaces a host's address, as a new DHCP lease would, and returns the new one. Connections on the old address
+    /// break, but the routes remain.
     #[must_use]
     pub fn renumber(&self, number: usize) -> String {
-        // As most machines have it: the next address of a link takes the place of the first.
+        // Promote the new address when the old one is deleted, as most distributions do.
         let promote = "sysctl -qw net.ipv4.conf.eth0.promote_secondaries=1";
         let _nothing = self.ask(number, promote);
         let (host, old) = (self.namespace(number), self.address(number));
@@ -148,7 +148,7 @@ impl Hosts {
         new
     }
 
-    /// A command that runs on a host.
+    /// A command that runs `program` on a host.
     #[must_use]
     pub fn command(&self, number: usize, program: &std::path::Path) -> Command {
         let mut command = Command::new("nsenter");
@@ -158,7 +158,7 @@ impl Hosts {
         command
     }
 
-    /// Drops whatever one host sends another; the way back stays open.
+    /// Drops all packets from one host to another. The reverse direction stays open.
     pub fn cut(&self, from: usize, to: usize) {
         let rule = format!(
             "table bridge cut{from}to{to} {{ chain c {{ type filter hook forward priority 0; \
@@ -169,12 +169,12 @@ impl Hosts {
         self.nft(&rule);
     }
 
-    /// Lets it through again.
+    /// Undoes [`Hosts::cut`].
     pub fn mend(&self, from: usize, to: usize) {
         self.nft(&format!("delete table bridge cut{from}to{to}"));
     }
 
-    /// Drops everything between a host and all others, both ways; the test still reaches it.
+    /// Drops all packets between a host and the other hosts, in both directions. The test process can still reach it.
     pub fn isolate(&self, number: usize) {
         self.others(number).for_each(|other| {
             self.cut(number, other);
@@ -182,7 +182,7 @@ impl Hosts {
         });
     }
 
-    /// Ends [`Hosts::isolate`].
+    /// Undoes [`Hosts::isolate`].
     pub fn rejoin(&self, number: usize) {
         self.others(number).for_each(|other| {
             self.mend(number, other);
@@ -199,7 +199,7 @@ impl Hosts {
         run(Command::new("ip").args(["netns", "exec", &switch, "nft", rule])).ok();
     }
 
-    /// Where a host's network namespace is to be found.
+    /// The path of a host's network namespace.
     #[must_use]
     pub fn namespace_file(&self, number: usize) -> std::path::PathBuf {
         std::path::Path::new("/var/run/netns").join(self.namespace(number))
@@ -220,7 +220,7 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        // With a namespace go its links and rules; what was never made needs no removal.
+        // Deleting a namespace also deletes its links and rules. Ignore errors for those that were never created.
         let names = (0..self.count).map(|number| self.namespace(number));
         for name in names.chain([self.switch()]) {
             run(Command::new("ip").args(["netns", "del", &name]));

@@ -1,4 +1,4 @@
-//! Real `kubectl`s: which the machine has, and running them with nothing but our kubeconfig.
+//! Finds the `kubectl` versions installed on this machine, and runs them with only the test's kubeconfig.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -8,28 +8,28 @@ use serde_json::Value;
 
 use crate::skiff::{Said, run};
 
-/// Where the versions lie that other packages bring along.
+/// The directories searched for `kubectl` binaries.
 const FOLDERS: [&str; 3] = [
     "/usr/bin",
     "/usr/local/bin",
     "/usr/lib/google-cloud-sdk/bin",
 ];
 
-/// One kubectl with a kubeconfig.
+/// One `kubectl` binary with a kubeconfig.
 pub struct Kubectl {
     binary: PathBuf,
-    /// Its version's second number: 31 for v1.31.4.
+    /// The minor version: 31 for v1.31.4.
     pub minor: u32,
     kubeconfig: PathBuf,
-    /// A home of its own: discovery caches must not go from one test to another.
+    /// A private home directory, so that discovery caches do not leak between tests.
     home: tempfile::TempDir,
 }
 
 impl Kubectl {
-    /// Every version on this machine, oldest first; `$SKIFF_KUBECTL` names the only one to use.
+    /// Every version on this machine, oldest first. If `$SKIFF_KUBECTL` is set, only that binary.
     ///
     /// # Panics
-    /// If there is none.
+    /// If no `kubectl` is found.
     #[must_use]
     pub fn all(kubeconfig: &Path) -> Vec<Self> {
         let mut found: Vec<Self> = candidates()
@@ -39,32 +39,32 @@ impl Kubectl {
                 binary,
                 minor,
                 kubeconfig: kubeconfig.to_owned(),
-                home: tempfile::tempdir().expect("a temporary folder"),
+                home: tempfile::tempdir().expect("a temporary directory"),
             })
             .collect();
         found.sort_by_key(|kubectl| kubectl.minor);
         found.dedup_by_key(|kubectl| kubectl.minor);
         assert!(
             !found.is_empty(),
-            "no kubectl: run the suites by `cargo xtask test`"
+            "kubectl not found: run the suites with `cargo xtask test`"
         );
         found
     }
 
-    /// `kubectl ARGS…`; `line` is split at spaces.
+    /// Runs `kubectl`. `line` is split at spaces into arguments.
     pub fn run(&self, line: &str) -> Said {
         self.args(&line.split_whitespace().collect::<Vec<_>>())
     }
 
-    /// `kubectl ARGS…` with arguments that contain spaces.
+    /// Runs `kubectl` with arguments that may contain spaces.
     pub fn args(&self, args: &[&str]) -> Said {
         run(self.command().args(args))
     }
 
-    /// `kubectl ARGS…` with something on its standard input.
+    /// Runs `kubectl` with `input` on its stdin.
     ///
     /// # Panics
-    /// If it can't be started.
+    /// If it cannot be started.
     pub fn piped(&self, line: &str, input: &str) -> Said {
         let mut command = self.command();
         command.args(line.split_whitespace());
@@ -73,16 +73,16 @@ impl Kubectl {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.spawn().expect("kubectl starts");
-        let mut stdin = child.stdin.take().expect("a pipe was asked for");
+        let mut stdin = child.stdin.take().expect("stdin is piped");
         stdin
             .write_all(input.as_bytes())
             .expect("kubectl reads its input");
         drop(stdin);
-        let output = child.wait_with_output().expect("kubectl ends");
+        let output = child.wait_with_output().expect("kubectl exits");
         Said::new(&command, &output)
     }
 
-    /// The bare command, for a test that starts it by itself.
+    /// The configured command without arguments, for tests that spawn it themselves.
     #[must_use]
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
@@ -118,7 +118,7 @@ fn candidates() -> Vec<PathBuf> {
 fn minor(binary: &Path) -> Option<u32> {
     let said = run(Command::new(binary).args(["version", "--client", "--output", "json"]));
     let version: Value = serde_json::from_str(&said.out).ok()?;
-    // A dispatcher runs another version according to the server's, so it is none by itself.
+    // Skip gcloud's dispatcher, which only runs another version chosen to match the server.
     if version["clientVersion"]["gitVersion"]
         .as_str()?
         .contains("dispatcher")

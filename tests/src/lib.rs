@@ -1,5 +1,5 @@
-//! The end-to-end harness: real processes, real Docker, real clients. Everything that a test starts
-//! carries a prefix of its own and is gone when the test ends, however it ends.
+//! The end-to-end test harness, with real processes, real Docker and real clients. Everything that a test starts has a
+//! unique prefix and is removed when the test ends, whether it passes or fails.
 
 pub mod api;
 pub mod backend;

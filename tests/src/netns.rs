@@ -1,5 +1,5 @@
-//! Sockets of this process in the network of a pod: clients that keep a socket for as long as the
-//! test wants, and servers that no image has a program for.
+//! Opens sockets of the test process inside a pod's network namespace. Used for clients that must keep one socket open,
+//! and for servers that no test image provides.
 
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};
@@ -10,73 +10,73 @@ use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// How long a client waits for an answer: a lost packet is sent again.
+/// How long a client waits for a response. It is short, because callers retry lost packets.
 const ANSWER_MAX: Duration = Duration::from_millis(300);
 
-/// Does something in that network. Sockets that it makes stay there, whatever thread uses them.
+/// Runs `work` in a network namespace. Sockets that it creates stay in that namespace, whichever thread uses them.
 ///
 /// # Panics
-/// Without root, or if `work` does.
+/// Without root, or if `work` panics.
 pub fn inside<T: Send>(namespace: &Path, work: impl FnOnce() -> T + Send) -> T {
-    // Only this thread moves, and it ends: no other test's socket may come to lie there.
+    // Use a temporary thread, so that no other socket is created in the namespace by accident.
     let done = thread::scope(|scope| {
         let moved = || {
-            let file = File::open(namespace).expect("the network of a pod that runs");
+            let file = File::open(namespace).expect("open the pod's network namespace");
             move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
-                .expect("root may move");
+                .expect("enter the namespace (needs root)");
             work()
         };
         scope.spawn(moved).join()
     });
-    done.expect("the work was done")
+    done.expect("the closure does not panic")
 }
 
-/// A socket in that network.
+/// Binds a UDP socket in a network namespace.
 ///
 /// # Panics
-/// Without root, or if the address is taken.
+/// Without root, or if the address is in use.
 #[must_use]
 pub fn udp(namespace: &Path, address: &str) -> UdpSocket {
     inside(namespace, || UdpSocket::bind(address)).expect("a free address")
 }
 
-/// Answers every packet with a text, until this process ends.
+/// Replies to every UDP packet with `text`, until this process exits.
 ///
 /// # Panics
-/// Without root, or if the port is taken.
+/// Without root, or if the port is in use.
 pub fn serve_udp(namespace: &Path, port: u16, text: String) {
     let socket = udp(namespace, &format!("0.0.0.0:{port}"));
     thread::spawn(move || {
         let mut packet = [0; 512];
         while let Ok((_, from)) = socket.recv_from(&mut packet) {
-            // Who asked may be gone.
+            // Ignore errors: the client may be gone.
             socket.send_to(text.as_bytes(), from).unwrap_or_default();
         }
     });
 }
 
-/// A client that keeps its socket, and so its port.
+/// A UDP client that keeps one socket, and therefore one source port.
 pub struct UdpClient(UdpSocket);
 
 impl UdpClient {
-    /// A client of that server, in that network.
+    /// Creates a client for `server` in a network namespace.
     ///
     /// # Panics
-    /// Without root, or if there is no way to the server.
+    /// Without root, or if there is no route to the server.
     #[must_use]
     pub fn new(namespace: &Path, server: SocketAddr) -> Self {
         let socket = udp(namespace, "0.0.0.0:0");
         socket.connect(server).expect("there is a route");
         socket
             .set_read_timeout(Some(ANSWER_MAX))
-            .expect("a wait that is not zero");
+            .expect("the timeout is not zero");
         Self(socket)
     }
 
-    /// Asks once.
+    /// Sends one packet and returns the response.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// If sending fails or no response arrives in time.
     pub fn ask(&self) -> Result<String, String> {
         let mut packet = [0; 512];
         self.0.send(b"?").map_err(|err| format!("send: {err}"))?;

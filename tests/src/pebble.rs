@@ -16,25 +16,25 @@ use crate::process::Process;
 use crate::skiff::run;
 use crate::wait;
 
-/// The path of Pebble's resource for new accounts.
+/// The path of Pebble's endpoint for new accounts.
 pub const NEW_ACCOUNT: &str = "/sign-me-up";
-/// For new orders.
+/// The path of the endpoint for new orders.
 pub const NEW_ORDER: &str = "/order-plz";
-/// For challenges.
+/// The path prefix of challenges.
 pub const CHALLENGE: &str = "/chalZ/";
-/// For finalizing orders.
+/// The path prefix for finalizing orders.
 pub const FINALIZE: &str = "/finalize-order/";
-/// For downloading certificates.
+/// The path prefix for downloading certificates.
 pub const CERTIFICATE: &str = "/certZ/";
 
 /// The key ID and the HMAC key of the only external account.
 pub const EXTERNAL_ACCOUNT: (&str, &str) = ("kid-1", "c2tpZmYtdGVzdHMtaG1hYy1rZXktb2YtMzItYnl0ZXM");
 
-/// A running Pebble.
+/// A running Pebble server.
 pub struct Pebble {
-    /// The proxy in front of it.
+    /// The proxy in front of Pebble.
     pub front: Front,
-    /// The certificate of its HTTPS port, as PEM.
+    /// The certificate of Pebble's HTTPS port, as PEM.
     pub ca: String,
     management: String,
     dns_management: String,
@@ -43,13 +43,13 @@ pub struct Pebble {
 }
 
 impl Pebble {
-    /// Starts one that validates at the ports of a gateway's HTTP and HTTPS addresses.
+    /// Starts a Pebble that validates challenges on the ports of the gateway's HTTP and HTTPS addresses.
     ///
     /// # Panics
     /// If it does not start.
     #[must_use]
     pub fn start(gateway: [&str; 2], requires_external_account: bool) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let [address, management, dns, dns_management] = [(); 4].map(|()| free_address());
         let names = ["127.0.0.1", "0.0.0.0"].map(str::to_owned);
         let tls = rcgen::generate_simple_self_signed(names).expect("a certificate");
@@ -83,7 +83,7 @@ impl Pebble {
             .args(["-strict", "-config", "pebble.json", "-dnsserver", &dns])
             .current_dir(&folder)
             .env_clear()
-            // No random delays, reuse of authorizations or rejection of nonces: tests count requests.
+            // Disable random delays, authorization reuse and nonce rejection, because tests count requests.
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_AUTHZREUSE", "0")
             .env("PEBBLE_WFE_NONCEREJECT", "0");
@@ -106,13 +106,13 @@ impl Pebble {
         }
     }
 
-    /// Its directory URL.
+    /// The ACME directory URL, through the proxy.
     #[must_use]
     pub fn directory(&self) -> String {
         format!("https://{}/dir", self.front.address)
     }
 
-    /// The root of the certificates that it issues, as PEM.
+    /// The root certificate of the chains that Pebble issues, as PEM.
     #[must_use]
     pub fn root(&self) -> String {
         run(self
@@ -121,14 +121,14 @@ impl Pebble {
         .ok()
     }
 
-    /// Has its DNS server answer for a host, or fail.
+    /// Makes Pebble's DNS server resolve a host, or respond with SERVFAIL.
     pub fn set_resolvable(&self, host: &str, is_resolvable: bool) {
         let verb = if is_resolvable { "clear" } else { "set" };
         let url = format!("http://{}/{verb}-servfail", self.dns_management);
         self.post(&url, &json!({"host": host}));
     }
 
-    /// Sets the renewal window of a certificate, given as PEM.
+    /// Sets the suggested renewal window of a PEM certificate.
     pub fn suggest_renewal(&self, certificate: &str, start: &str, end: &str) {
         let info = json!({"suggestedWindow": {"start": start, "end": end}}).to_string();
         let url = format!("https://{}/set-renewal-info/", self.management);

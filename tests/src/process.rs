@@ -1,4 +1,4 @@
-//! A child process that dies with the test, writes to a log file, and can be sent signals.
+//! A child process that logs to a file, can be sent signals, and is killed when the test drops it.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -9,13 +9,13 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::wait;
 
-/// The lines of a log that a failed test shows.
+/// The number of log lines that a failed test prints.
 const TAIL_LINES: usize = 40;
 
-/// Longest wait for a stop signal to reach every thread.
+/// The timeout for SIGSTOP to stop every thread.
 const FREEZE_MAX: Duration = Duration::from_secs(10);
 
-/// A running (or ended) child.
+/// A child process, running or exited.
 pub struct Process {
     child: Child,
     log: PathBuf,
@@ -23,10 +23,10 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` with both its outputs appended to `folder/name.log`.
+    /// Starts `command` with stdout and stderr appended to `<name>.log` in the given directory.
     ///
     /// # Panics
-    /// If it can't be started.
+    /// If it cannot be started.
     #[must_use]
     pub fn start(name: &str, command: &mut Command, folder: &Path) -> Self {
         let log = folder.join(format!("{name}.log"));
@@ -52,28 +52,29 @@ impl Process {
     /// Sends a signal.
     ///
     /// # Panics
-    /// If the process is no longer there.
+    /// If the process no longer exists.
     pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal)
             .unwrap_or_else(|why| panic!("signal {} {signal:?}: {why}", self.name));
     }
 
-    /// Freezes it, and returns when none of its threads can do anything any more: the kernel stops
-    /// them some time after it took the signal, the later the busier the machine is.
+    /// Sends SIGSTOP and waits until all threads have stopped. The kernel stops them asynchronously, which takes longer
+    /// on a busy machine.
     ///
     /// # Panics
-    /// If it doesn't stop within [`FREEZE_MAX`].
+    /// If they do not stop within [`FREEZE_MAX`].
     pub fn freeze(&self) {
         self.signal(Signal::STOP);
-        wait::until("every thread stands still", FREEZE_MAX, || {
+        wait::until("every thread has stopped", FREEZE_MAX, || {
             let states = self.thread_states();
-            // Once one has stopped, all must; one that waits for the disk stops when it returns.
+            // Once one thread has stopped, the others will too. A thread that waits for the disk stops when the I/O
+            // completes.
             let frozen = states.contains('T') && states.chars().all(|state| "TD".contains(state));
             if frozen { Ok(()) } else { Err(states) }
         });
     }
 
-    /// A letter for each thread, as in proc(5): `R` runs, `S` sleeps, `D` waits for a disk, `T` is stopped.
+    /// One state letter per thread, as in proc(5): `R` running, `S` sleeping, `D` waiting for I/O, `T` stopped.
     fn thread_states(&self) -> String {
         let folder = format!("/proc/{}/task", self.pid().as_raw_nonzero());
         let threads = fs::read_dir(folder).into_iter().flatten().flatten();
@@ -84,57 +85,60 @@ impl Process {
             .collect()
     }
 
-    /// Ends it at once, as the kernel would on a crash, and waits until it is gone.
+    /// Kills the process with SIGKILL and waits for it to exit.
     ///
     /// # Panics
-    /// If it can't be waited for.
+    /// If waiting fails.
     pub fn kill(&mut self) {
-        // An error here means that it has ended by itself.
+        // An error means that the process has already exited.
         self.child.kill().unwrap_or_default();
         self.child.wait().expect("wait for a killed child");
     }
 
-    /// Asks it to end, as an init system would, and waits for it.
+    /// Sends SIGTERM, as an init system would, and waits for the process to exit.
     ///
     /// # Panics
-    /// If it is still there after `limit`.
+    /// If it is still running after `limit`.
     pub fn terminate(&mut self, limit: Duration) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended(limit)
     }
 
-    /// Waits until it has ended.
+    /// Waits for the process to exit.
     ///
     /// # Panics
-    /// If it is still there after `limit`.
+    /// If it is still running after `limit`.
     pub fn ended(&mut self, limit: Duration) -> ExitStatus {
-        let fact = format!("{} has ended", self.name);
+        let fact = format!("{} has exited", self.name);
         wait::until(&fact, limit, || {
             self.child
                 .try_wait()
-                .expect("look at a child")
-                .ok_or_else(|| "it runs".to_owned())
+                .expect("check the child's status")
+                .ok_or_else(|| "still running".to_owned())
         })
     }
 
-    /// Whether it still runs.
+    /// Whether the process is still running.
     ///
     /// # Panics
-    /// If the kernel does not know it.
+    /// If its status cannot be queried.
     pub fn runs(&mut self) -> bool {
-        self.child.try_wait().expect("look at a child").is_none()
+        self.child
+            .try_wait()
+            .expect("check the child's status")
+            .is_none()
     }
 
-    /// Its process id.
+    /// The process id.
     ///
     /// # Panics
-    /// Never: the kernel gives no child the id 0.
+    /// Never: a child's pid is never 0.
     #[must_use]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.child)
     }
 
-    /// What it has printed so far.
+    /// The process's output so far.
     #[must_use]
     pub fn log(&self) -> String {
         fs::read(&self.log)

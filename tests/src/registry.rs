@@ -1,4 +1,5 @@
-//! The reference image registry with a password file: plain HTTP on 127.0.0.1, which every Docker accepts.
+//! Runs the reference image registry with password authentication. It uses plain HTTP on 127.0.0.1, which every Docker
+//! version allows.
 
 use std::fs;
 use std::path::Path;
@@ -15,35 +16,35 @@ use crate::hosts::Hosts;
 use crate::process::Process;
 use crate::wait;
 
-/// The password of the only user. It is encoded differently in the two alphabets of base64.
+/// The password of the only user. It is chosen to encode differently in standard and URL-safe base64.
 pub const PASSWORD: &str = "p&w ü?>~";
 const USER: &str = "good";
-/// bcrypt of [`PASSWORD`].
+/// The bcrypt hash of [`PASSWORD`].
 const HASH: &str = "$2b$04$9xD4Pa63p2ETVUJu/s/WPuatHatSnTk1hVCLQczjCIsSp1HwRQwWG";
 
 /// A running registry.
 pub struct Registry {
-    /// `127.0.0.1:PORT`: what its images' names begin with.
+    /// `127.0.0.1:PORT`, which is also the prefix of the registry's image names.
     pub address: String,
     process: Process,
     folder: tempfile::TempDir,
 }
 
 impl Registry {
-    /// Starts one for the machine's own Docker.
+    /// Starts a registry for this machine's Docker daemon.
     #[must_use]
     pub fn start() -> Self {
         Self::start_by(|program| Command::new(program))
     }
 
-    /// Starts one for the Docker of a test host.
+    /// Starts a registry for the Docker daemon of a simulated host.
     #[must_use]
     pub fn on(hosts: &Hosts, number: usize) -> Self {
         Self::start_by(|program| hosts.command(number, program))
     }
 
     fn start_by(command: impl Fn(&Path) -> Command) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let path = |name: &str| folder.path().join(name);
         let address = free_address();
         let config = json!({
@@ -55,7 +56,7 @@ impl Registry {
         fs::write(path("registry.yaml"), config.to_string()).expect("write the configuration");
         fs::write(path("htpasswd"), format!("{USER}:{HASH}\n")).expect("write the passwords");
         let login = login(&address, PASSWORD).to_string();
-        fs::write(path("config.json"), login).expect("write the login of `docker push`");
+        fs::write(path("config.json"), login).expect("write the credentials for `docker push`");
         let mut command = command(&installed("registry/bin/docker-registry"));
         command.arg("serve").arg(path("registry.yaml"));
         let process = Process::start("registry", &mut command, folder.path());
@@ -70,7 +71,8 @@ impl Registry {
         }
     }
 
-    /// Pushes an image of that Docker as `name`, and returns its full name, which that Docker then no longer has.
+    /// Pushes a local image as `name` and returns its full reference. The pushed tag is removed locally, so that it
+    /// must be pulled.
     ///
     /// # Panics
     /// If the push fails.
@@ -85,7 +87,7 @@ impl Registry {
         name
     }
 
-    /// A pull secret for the images below `path`.
+    /// An image pull Secret for the images under `path`.
     #[must_use]
     pub fn secret(&self, name: &str, path: &str, password: &str) -> Value {
         let config = login(&format!("{}{path}", self.address), password).to_string();
@@ -93,7 +95,7 @@ impl Registry {
             "type": "kubernetes.io/dockerconfigjson", "stringData": {".dockerconfigjson": config}})
     }
 
-    /// Whether somebody has tried a wrong password.
+    /// Whether the registry has logged a failed login.
     #[must_use]
     pub fn has_refused_a_login(&self) -> bool {
         self.process.log().contains("authentication failure")

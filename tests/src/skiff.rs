@@ -1,4 +1,4 @@
-//! Running the built `skiff` as a person would: arguments in; exit code and text out.
+//! Runs the built `skiff` binary as a user would, and captures its exit code and output.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ pub fn with_binary<T>(path: &Path, work: impl FnOnce() -> T) -> T {
     outcome
 }
 
-/// The binary under test: `$SKIFF_BIN`, or the one that was built with the tests.
+/// The binary under test: `$SKIFF_BIN`, or else the debug build.
 ///
 /// # Panics
-/// If there is none; `cargo xtask test` builds it.
+/// If it does not exist. `cargo xtask test` builds it.
 #[must_use]
 pub fn binary() -> PathBuf {
     if let Some(other) = OTHER_BINARY.with_borrow(Clone::clone) {
@@ -29,16 +29,16 @@ pub fn binary() -> PathBuf {
     let path = std::env::var_os("SKIFF_BIN").map_or_else(built, PathBuf::from);
     assert!(
         path.is_file(),
-        "no skiff at {}: run the suites by `cargo xtask test`",
+        "skiff not found at {}: run the suites with `cargo xtask test`",
         path.display()
     );
     path
 }
 
-/// The repository's root.
+/// The repository's root directory.
 ///
 /// # Panics
-/// Never: this package is in it.
+/// Never: this package's directory always has a parent.
 #[must_use]
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -46,21 +46,21 @@ pub fn root() -> &'static Path {
         .expect("tests/ is in the repository")
 }
 
-/// What a finished command said.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
 pub struct Said {
-    /// The exit code; a death by signal is -1.
+    /// The exit code; -1 if the process was killed by a signal.
     pub code: i32,
     /// Standard output.
     pub out: String,
     /// Standard error.
     pub err: String,
-    /// The command line, for messages.
+    /// The command line, for failure messages.
     pub line: String,
 }
 
 impl Said {
-    /// Takes in a finished process.
+    /// Captures the result of a finished command.
     #[must_use]
     pub fn new(command: &Command, output: &Output) -> Self {
         let args = command
@@ -80,10 +80,10 @@ impl Said {
         }
     }
 
-    /// The standard output of a command that must have gone well.
+    /// Asserts that the command succeeded, and returns its stdout.
     ///
     /// # Panics
-    /// If it did not.
+    /// If it failed.
     pub fn ok(self) -> String {
         let Self {
             code,
@@ -93,15 +93,15 @@ impl Said {
         } = self;
         assert!(
             code == 0,
-            "`{line}` ended with {code}\nstdout: {out}\nstderr: {err}"
+            "`{line}` exited with {code}\nstdout: {out}\nstderr: {err}"
         );
         out
     }
 
-    /// Standard output if it went well, else what it complained about.
+    /// The command's stdout if it succeeded.
     ///
     /// # Errors
-    /// Standard error of a command that failed.
+    /// The command line and stderr if it failed.
     pub fn result(self) -> Result<String, String> {
         if self.code == 0 {
             Ok(self.out)
@@ -110,10 +110,10 @@ impl Said {
         }
     }
 
-    /// The standard error of a command that must have failed.
+    /// Asserts that the command failed, and returns its stderr.
     ///
     /// # Panics
-    /// If it went well.
+    /// If it succeeded.
     pub fn refused(self) -> String {
         let Self {
             code,
@@ -126,10 +126,10 @@ impl Said {
     }
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 ///
 /// # Panics
-/// If it can't be started.
+/// If it cannot be started.
 pub fn run(command: &mut Command) -> Said {
     let output = command
         .output()
@@ -137,10 +137,10 @@ pub fn run(command: &mut Command) -> Said {
     Said::new(command, &output)
 }
 
-/// `skiff ARGS…` with a kubeconfig; `line` is split at spaces.
+/// Runs `skiff` with a kubeconfig. `line` is split at spaces into arguments.
 ///
 /// # Panics
-/// If it can't be started.
+/// If it cannot be started.
 pub fn skiff(kubeconfig: &Path, line: &str) -> Said {
     let mut command = Command::new(binary());
     command

@@ -1,5 +1,5 @@
-//! A disk whose fdatasync takes long, without a disk: a library that the loader puts in front of the
-//! system's own, for every process that is started with [`SlowDisk::env`].
+//! Simulates a slow disk with an `LD_PRELOAD` library that delays `fdatasync`. It affects every process started with
+//! [`SlowDisk::env`].
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::skiff::run;
 
-/// Waits, then does the real thing: the data are as safe as ever, only later. The system call itself
-/// is what `fdatasync` does, so there is no need to look for the function that this one hides.
+/// The library's C source: sleeps, then syncs for real, so durability is unchanged. It makes the system call directly,
+/// so it does not need to look up libc's `fdatasync`.
 const SOURCE: &str = r"
 #define _GNU_SOURCE
 #include <errno.h>
@@ -24,20 +24,20 @@ int fdatasync(int fd) {
 }
 ";
 
-/// The library, built; gone when this is dropped, which running processes don't mind.
+/// The compiled library. Dropping it deletes the file, which does not affect running processes.
 pub struct SlowDisk {
     library: PathBuf,
     _folder: tempfile::TempDir,
 }
 
 impl SlowDisk {
-    /// Builds it with the C compiler that Rust links with.
+    /// Compiles the library with `cc`.
     ///
     /// # Panics
     /// Without `cc` and the C library's headers.
     #[must_use]
     pub fn new(delay: Duration) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let source = folder.path().join("slowdisk.c");
         let library = folder.path().join("slowdisk.so");
         fs::write(&source, SOURCE).expect("write the library's source");
@@ -53,7 +53,7 @@ impl SlowDisk {
         }
     }
 
-    /// What a process must find in its environment.
+    /// The environment variables that make a process load the library.
     #[must_use]
     pub fn env(&self) -> Vec<(String, String)> {
         let library = self.library.display().to_string();

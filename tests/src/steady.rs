@@ -1,6 +1,6 @@
-//! A steady HTTP load with an honest account: how many requests were sent, which failed, when and
-//! why. Nothing is tried again but what was certainly not sent. Runs as a process of its own (the
-//! program `steady`), so that it can stand on any host.
+//! A steady HTTP load generator that records how many requests were sent and which failed, when and why. It retries
+//! only requests that were certainly not sent. It runs as a separate process (`steady`), so that it can run on any
+//! simulated host.
 
 mod account;
 mod client;

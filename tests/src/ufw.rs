@@ -8,7 +8,7 @@ use crate::clients::installed;
 use crate::hosts::Hosts;
 use crate::skiff::run;
 
-/// One host's ufw. Its rules go with the host's network namespace.
+/// The ufw instance of one host. Its rules are deleted with the host's network namespace.
 pub struct Ufw {
     namespace: PathBuf,
     folder: tempfile::TempDir,
@@ -21,8 +21,8 @@ impl Ufw {
     /// If ufw is not installed, or fails.
     #[must_use]
     pub fn enable(hosts: &Hosts, number: usize, allowed: &[&str]) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        // What the package's installation script does.
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        // Copy the files that the package's installation script would install.
         let install = r#"cp -r "$0/etc" "$0/lib" .; cp "$0"/usr/share/ufw/*.rules "$0/usr/share/ufw/ufw.conf" etc/ufw"#;
         let mut shell = Command::new("sh");
         shell.args(["-ec", install]).arg(installed("ufw/root"));
@@ -47,7 +47,7 @@ impl Ufw {
         fs::write(path, format!("{old}{name}={value}\n")).expect("write ufw's defaults");
     }
 
-    /// `ufw ARGS…`; `line` is split at spaces.
+    /// Runs `ufw`. `line` is split at spaces into arguments.
     ///
     /// # Panics
     /// If it fails.

@@ -1,14 +1,14 @@
-//! Backends without containers: a server in this process that says the same to everybody.
+//! Minimal in-process HTTP backends that return a fixed response.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::thread;
 
-/// The address that this machine has in its network: no EndpointSlice may name a loopback address.
-/// Nothing is sent to find it.
+/// This machine's non-loopback address, needed because EndpointSlices cannot contain loopback addresses. Finding it
+/// sends no packets.
 ///
 /// # Panics
-/// If the machine has none, or no route.
+/// If the machine has no such address or no route.
 #[must_use]
 pub fn own_address() -> IpAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
@@ -17,10 +17,10 @@ pub fn own_address() -> IpAddr {
     own.expect("this machine has an address and a route").ip()
 }
 
-/// Starts a server that answers every request with a status and a text, until this process ends.
+/// Starts a server that responds to every request with this status and body, until this process exits.
 ///
 /// # Panics
-/// If there is no port for it.
+/// If no port can be bound.
 #[must_use]
 pub fn saying(status: u16, text: &'static str) -> SocketAddr {
     let listener = TcpListener::bind((own_address(), 0)).expect("a free port");
@@ -33,7 +33,7 @@ pub fn saying(status: u16, text: &'static str) -> SocketAddr {
     address
 }
 
-/// One request for each connection; who asks may hang up at any time.
+/// Serves one request on a connection. Write errors are ignored, because the client may disconnect at any time.
 fn answer(stream: &TcpStream, status: u16, text: &str) {
     let lines = BufReader::new(stream).lines();
     let whole_head = lines.map_while(Result::ok).any(|line| line.is_empty());

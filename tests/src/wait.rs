@@ -1,35 +1,37 @@
-//! Waiting for a fact about other processes: the one place in the tests that lets time pass.
+//! Polls for conditions on other processes. This is the only place in the tests that sleeps.
 
 use std::time::{Duration, Instant};
 
-/// Between two looks, at least.
+/// The minimum polling interval.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Between two looks, at most.
+/// The maximum polling interval.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// Between two looks where the moment itself is measured.
+/// The polling interval when the time of a change is being measured.
 const PAUSE_CLOSE: Duration = Duration::from_millis(2);
 
-/// Looks until the fact is there, and returns it.
+/// Polls until a condition holds, and returns the check's value.
 ///
-/// `look` returns the fact, or what it saw instead, which the failure then quotes.
+/// The check returns `Ok` once the condition holds. Otherwise it returns what it observed, which the panic message
+/// quotes.
 ///
 /// # Panics
-/// If the fact is not there within `limit`.
+/// If the condition does not hold within `limit`.
 pub fn until<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
     look_each(rest_after, fact, limit, look)
 }
 
-/// The same, looking all the time: for measurements.
+/// Like [`until`], but polls every 2 ms, for measurements.
 ///
 /// # Panics
-/// If the fact is not there within `limit`.
+/// If the condition does not hold within `limit`.
 pub fn closely<T>(fact: &str, limit: Duration, look: impl FnMut() -> Result<T, String>) -> T {
     look_each(|_| PAUSE_CLOSE, fact, limit, look)
 }
 
-/// A look that starts kubectl takes long, and takes a processor from what is waited for. It gets a third of the time.
+/// The pause after a check: twice its duration, within the limits. A slow check, such as one that runs kubectl, then
+/// takes about a third of the time and leaves the CPU to the process under test.
 fn rest_after(look: Duration) -> Duration {
     (2 * look).clamp(PAUSE, PAUSE_MAX)
 }
@@ -49,30 +51,33 @@ fn look_each<T>(
         };
         assert!(
             began.elapsed() < limit,
-            "{fact}: not within {limit:?}; last seen: {seen}"
+            "{fact}: timed out after {limit:?}; last seen: {seen}"
         );
         pause(rest(looked.elapsed()));
     }
 }
 
-/// Looks for as long as `time`, and fails as soon as the fact does not hold.
+/// Asserts that a condition holds at every poll for the duration `time`.
 ///
 /// # Panics
-/// With what `look` saw instead of the fact.
+/// At the first failed check, with what it observed.
 pub fn throughout(fact: &str, time: Duration, mut look: impl FnMut() -> Result<(), String>) {
     let began = Instant::now();
     while began.elapsed() < time {
         if let Err(seen) = look() {
-            panic!("{fact}: no longer after {:?}: {seen}", began.elapsed());
+            panic!(
+                "{fact}: stopped holding after {:?}: {seen}",
+                began.elapsed()
+            );
         }
         pause(PAUSE);
     }
 }
 
-/// Lets a fault strike at some moment of another process's work.
+/// Sleeps for a fixed time, for example to inject a fault in the middle of another process's work.
 #[expect(
     clippy::disallowed_methods,
-    reason = "other processes have no clock that we could drive"
+    reason = "tests cannot control the clocks of other processes"
 )]
 pub fn pause(time: Duration) {
     std::thread::sleep(time);

@@ -1,5 +1,5 @@
-//! A cluster whose nodes are hosts, each with an Engine of its own, and a pod on each of them that
-//! tells who asks it and who it is.
+//! A cluster for network tests. Each node is a simulated host with its own Docker daemon, and runs an echo pod that
+//! reports its own name and the client's address.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -14,17 +14,17 @@ use crate::given::{self, BUSYBOX};
 use crate::hosts::Hosts;
 use crate::skiff::{Said, run};
 
-/// The label, beside their own, of the pods that are on each node from the start.
+/// The label shared by all echo pods, in addition to their own `app` label.
 pub const EVERYWHERE: (&str, &str) = ("set", "everywhere");
 
-/// Where those pods listen, and where they listen as well.
+/// The main port of the echo pods.
 pub const PORT: u16 = 8080;
-/// What they call it.
+/// The name of [`PORT`] in the pod spec.
 pub const PORT_NAME: &str = "echo";
-/// The second port.
+/// A second port on which the echo pods listen.
 pub const OTHER_PORT: u16 = 8081;
 
-/// Serves the caller's address, the pod's own name, and something larger than any packet.
+/// The echo pod's script. It serves the client's address, the pod's host name, and a file larger than any packet.
 const ECHO: &str = "mkdir -p /www/cgi-bin; cd /www; \
     printf '#!/bin/sh\\necho; echo \"$REMOTE_ADDR\"\\n' > cgi-bin/who; \
     printf '#!/bin/sh\\necho; /bin/busybox hostname\\n' > cgi-bin/name; \
@@ -32,71 +32,71 @@ const ECHO: &str = "mkdir -p /www/cgi-bin; cd /www; \
     /bin/busybox dd if=/dev/zero of=big bs=1024 count=256 2>/dev/null; \
     httpd -p 8081 -h /www; exec httpd -f -p 8080 -h /www";
 
-/// The size of that larger thing, in bytes.
+/// The size of the echo pod's large file, in bytes.
 pub const BIG: u64 = 256 * 1024;
 
-/// How long `curl` waits before it says that nobody answers, in seconds.
+/// The timeout for `curl`, in seconds.
 const ANSWER_MAX: &str = "3";
 
-/// The exit codes of `curl` for a server that refuses, and for one that is silent.
+/// The exit codes of `curl` for a refused connection and for a timeout.
 const REFUSED: i32 = 7;
 const SILENT: i32 = 28;
 
-/// A cluster whose nodes `n0`, `n1`, … are hosts.
+/// A cluster whose nodes `n0`, `n1`, … are simulated hosts.
 pub struct World {
-    // Dropped before the hosts that they run on.
+    // Dropped before `cluster`, which owns the hosts that the daemons run on.
     engines: Vec<Dockerd>,
-    /// The cluster; its server is on the first host.
+    /// The cluster. Its server runs on the first host.
     pub cluster: Cluster,
 }
 
-/// A pod, as packets see it.
+/// A running pod, with what is needed to send traffic to or from it.
 pub struct Pod {
-    /// Its name.
+    /// The pod's name.
     pub name: String,
-    /// Its address.
+    /// The pod's IP address.
     pub address: String,
-    /// Its only container.
+    /// The id of the pod's only container.
     pub container: String,
-    /// Where that runs.
+    /// The Docker daemon that runs the container.
     pub engine: Engine,
-    /// What its resolver was told, in a file of the test's.
+    /// A copy of the pod's `/etc/resolv.conf`.
     resolv_conf: PathBuf,
 }
 
-/// Who asks.
+/// Where a request is sent from.
 #[derive(Clone, Copy)]
 pub enum Asker<'a> {
-    /// Somebody in a pod.
+    /// From a pod's network namespace.
     Pod(&'a Pod),
-    /// A program on a host.
+    /// From the host with this number.
     Host(usize),
 }
 
-/// What `curl` has to say.
+/// The outcome of a `curl` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The body of a good answer, without the space around it.
+    /// The trimmed body of a successful response.
     Said(String),
     /// The connection was refused.
     Refused,
-    /// Nothing came back.
+    /// The request timed out.
     Silence,
-    /// Something else, in words.
+    /// Any other failure, with curl's error message.
     Else(String),
 }
 
 impl World {
-    /// Nodes on the first hosts, and pods `p0`, `p1`, … one on each.
+    /// Starts a node on each of the first `nodes` hosts, with one echo pod per node: `p0`, `p1`, ….
     ///
     /// # Panics
-    /// If something of it does not start.
+    /// If anything fails to start.
     #[must_use]
     pub fn new(hosts: Hosts, nodes: usize, flags: &[&str]) -> Self {
         Self::with_versions(hosts, &vec![Version::from_env(); nodes], flags)
     }
 
-    /// As [`World::new`], with one node for each version of Docker.
+    /// Like [`World::new`], with one node for each given Docker version.
     #[must_use]
     pub fn with_versions(hosts: Hosts, versions: &[Version], flags: &[&str]) -> Self {
         let nodes = versions.len();
@@ -111,20 +111,20 @@ impl World {
         world
     }
 
-    /// Engines on the first hosts of a cluster, and no agent yet.
+    /// Starts Docker daemons on the first `count` hosts of a cluster, but no agents.
     #[must_use]
     pub fn without_nodes(cluster: Cluster, count: usize) -> Self {
         Self::with_engines(cluster, &vec![Version::from_env(); count])
     }
 
-    /// As [`World::without_nodes`], with one host for each version of Docker.
+    /// Like [`World::without_nodes`], with one daemon for each given Docker version.
     #[must_use]
     pub fn with_engines(cluster: Cluster, versions: &[Version]) -> Self {
         let engines = engines(cluster.hosts(), versions);
         Self { engines, cluster }
     }
 
-    /// Starts the agent of a node, for the first time or again.
+    /// Starts or restarts the agent of a node.
     pub fn start_agent(&mut self, node: usize, flags: &[&str]) {
         let engine = self.engine(node);
         self.cluster
@@ -134,36 +134,36 @@ impl World {
     /// Creates a pod on a node.
     pub fn create_pod(&self, namespace: &str, node: usize, mut pod: Value) {
         pod["spec"]["nodeName"] = json!(format!("n{node}"));
-        // It stays even if nobody hears of its node for a while.
+        // Tolerate all taints, so that the pod is not evicted while its node is unreachable.
         pod["spec"]["tolerations"] = json!([{"operator": "Exists", "effect": "NoExecute"}]);
         let path = format!("/api/v1/namespaces/{namespace}/pods");
         self.cluster.api().create(&path, &pod);
     }
 
-    /// The Engine of a node.
+    /// A handle for running `docker` commands on a node.
     #[must_use]
     pub fn engine(&self, node: usize) -> Engine {
         self.engines[node].engine()
     }
 
-    /// The Engine's process on a node.
+    /// The Docker daemon process of a node.
     pub fn dockerd(&mut self, node: usize) -> &mut Dockerd {
         &mut self.engines[node]
     }
 
-    /// The hosts.
+    /// The simulated hosts.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         self.cluster.hosts()
     }
 
-    /// How many nodes there are.
+    /// The number of nodes.
     #[must_use]
     pub fn nodes(&self) -> usize {
         self.engines.len()
     }
 
-    /// The pods that are there from the start, in the order of their nodes, once they are ready.
+    /// Waits until the initial echo pods are ready, and returns them in node order.
     #[must_use]
     pub fn pods(&self) -> Vec<Pod> {
         (0..self.nodes())
@@ -171,7 +171,7 @@ impl World {
             .collect()
     }
 
-    /// The pod with the label `app=NAME`, once it is ready.
+    /// Waits until the pod with the label `app=NAME` is ready, and returns it.
     ///
     /// # Panics
     /// If it does not become ready.
@@ -186,7 +186,7 @@ impl World {
         Pod::of(&self.cluster, &found[0], self.engine(node))
     }
 
-    /// A command that runs where somebody asks.
+    /// A command that runs `program` in the network of the given pod or host.
     #[must_use]
     pub fn command(&self, asker: Asker<'_>, program: &str) -> Command {
         match asker {
@@ -195,20 +195,20 @@ impl World {
         }
     }
 
-    /// `curl` of one URL.
+    /// Fetches a URL with `curl` from the given pod or host.
     #[must_use]
     pub fn curl(&self, asker: Asker<'_>, url: &str) -> Answer {
         self.curl_with(asker, &[url])
     }
 
-    /// `curl` with arguments of the caller's.
+    /// Runs `curl` with custom arguments from the given pod or host.
     #[must_use]
     pub fn curl_with(&self, asker: Asker<'_>, args: &[&str]) -> Answer {
         curl(self.command(asker, "curl"), args)
     }
 }
 
-/// A pod that tells who asks it and who it is.
+/// The manifest of an echo pod, which reports its own name and the client's address.
 #[must_use]
 pub fn echo(name: &str) -> Value {
     let mut pod = given::pod(name, ECHO);
@@ -218,7 +218,7 @@ pub fn echo(name: &str) -> Value {
     pod
 }
 
-/// `curl` as that command, with arguments of the caller's.
+/// Runs a prepared `curl` command with these arguments and classifies the outcome.
 #[must_use]
 pub fn curl(mut command: Command, args: &[&str]) -> Answer {
     command.args(["--silent", "--show-error", "--fail"]);
@@ -228,8 +228,8 @@ pub fn curl(mut command: Command, args: &[&str]) -> Answer {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // An agent that runs would start what ends now, and an Engine that is asked to end gives its
-        // containers time that no test needs.
+        // Kill the agents first, or they would restart the containers. Then kill the containers, because a stopping
+        // daemon would wait out their grace period.
         for number in 0..self.nodes() {
             self.cluster.agent(&format!("n{number}")).kill();
         }
@@ -245,10 +245,10 @@ impl Drop for World {
     }
 }
 
-/// Engines on the first hosts, with the image of the tests' pods.
+/// Starts Docker daemons on the first hosts, and imports the busybox image into each.
 fn engines(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
     let start = |number: usize| {
-        // The second Engine finds a machine that does not forward yet, as most do.
+        // The second host starts with forwarding disabled, as most real machines do.
         let forwarding = match number {
             1 => Forwarding::Off,
             _ => Forwarding::On,
@@ -263,16 +263,16 @@ fn engines(hosts: &Hosts, versions: &[Version]) -> Vec<Dockerd> {
             .collect();
         let started = starting.into_iter();
         started
-            .map(|one| one.join().expect("an Engine starts"))
+            .map(|one| one.join().expect("a Docker daemon starts"))
             .collect()
     })
 }
 
 impl Pod {
-    /// A ready pod of a cluster, on the Engine of its node.
+    /// Looks up a ready pod's container on its node's Docker daemon.
     ///
     /// # Panics
-    /// If it does not run there.
+    /// If the pod is not running there.
     #[must_use]
     pub fn of(cluster: &Cluster, pod: &Value, engine: Engine) -> Self {
         let uid = text(&pod["metadata"]["uid"]);
@@ -292,28 +292,28 @@ impl Pod {
         }
     }
 
-    /// A shell in its container.
+    /// Runs a shell script in the pod's container.
     ///
     /// # Errors
-    /// What the script complained about.
+    /// The script's stderr, if it fails.
     pub fn shell(&self, script: &str) -> Result<String, String> {
         let args = ["exec", &self.container, "/bin/sh", "-c", script];
         self.engine.docker(&args).result()
     }
 
-    /// A program of this machine with the pod's network and the pod's way to look up names.
+    /// A command that runs a local program with the pod's network namespace and DNS configuration.
     #[must_use]
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net={}", self.namespace().display()));
-        // Each program becomes the next one: a signal reaches the last.
+        // Each wrapper execs the next, so that signals reach `program`.
         let script = "mount --bind \"$0\" /etc/resolv.conf && exec \"$@\"";
         command.args(["unshare", "--mount", "sh", "-c", script]);
         command.arg(&self.resolv_conf).arg(program);
         command
     }
 
-    /// Where its network namespace is to be found.
+    /// The path of the pod's network namespace.
     #[must_use]
     pub fn namespace(&self) -> PathBuf {
         let pid = self.engine.inspect(&self.container, "{{.State.Pid}}");
@@ -331,10 +331,10 @@ impl Answer {
         }
     }
 
-    /// Itself, if it is that; else what was seen instead.
+    /// Checks that the outcome equals `expected`.
     ///
     /// # Errors
-    /// It is something else.
+    /// A message with both outcomes, if they differ.
     pub fn expect(self, expected: &Self) -> Result<(), String> {
         if self == *expected {
             Ok(())
@@ -343,10 +343,10 @@ impl Answer {
         }
     }
 
-    /// The body of a good answer.
+    /// The body of a successful response.
     ///
     /// # Errors
-    /// It is none.
+    /// The outcome, if the request failed.
     pub fn said(self) -> Result<String, String> {
         match self {
             Self::Said(text) => Ok(text),
@@ -355,7 +355,7 @@ impl Answer {
     }
 }
 
-/// An address as it is usually written: `httpd` writes an IPv4 address as IPv6 would.
+/// Strips the IPv6 notation with which `httpd` prints IPv4 addresses, as in `[::ffff:10.0.0.1]`.
 #[must_use]
 pub fn plain(address: &str) -> String {
     let bare = address.trim().trim_matches(['[', ']']);

@@ -1,5 +1,5 @@
-//! Clients that write as fast as they are answered and remember what was acknowledged: the oracle of
-//! the crash tests. What they write can be checked from its name alone.
+//! Clients that write as fast as the server responds, and record which writes were acknowledged. The crash tests check
+//! the stored objects against that record. An object's expected content is derived from its name.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -12,17 +12,17 @@ use serde_json::{Value, json};
 use crate::api::{Answer, Call, Connection, Identity};
 use crate::cluster::{items, text};
 
-/// Where they write.
+/// The API path to which the clients write.
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
-/// Bodies of several sizes, so that records end at every place of a block.
+/// The limit on value sizes. Sizes vary, so that log records end at all offsets within a disk block.
 const VALUE_BYTES_MAX: u64 = 3000;
 
-/// A server that does not answer so soon is left for another one.
+/// The timeouts after which a client switches to another server.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 const ELSEWHERE_AFTER: Duration = Duration::from_millis(20);
 
-/// Some writers at work.
+/// A set of running writers.
 pub struct Writers {
     threads: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
@@ -30,7 +30,8 @@ pub struct Writers {
 }
 
 impl Writers {
-    /// Starts so many that end when their server does; `round` is part of every name, and a label.
+    /// Starts `count` writers that stop when their server becomes unreachable. `round` is used as name prefix and
+    /// label.
     #[must_use]
     pub fn start(identity: &Identity, count: usize, round: &str) -> Self {
         Self::start_with(count, round, |run| {
@@ -39,7 +40,7 @@ impl Writers {
         })
     }
 
-    /// Starts so many that go on at another server when theirs is gone or refuses.
+    /// Starts `count` writers that switch to another server when theirs is unreachable or returns an error.
     #[must_use]
     pub fn start_over(servers: &[Identity], count: usize, round: &str) -> Self {
         Self::start_with(count, round, |run| {
@@ -79,32 +80,32 @@ impl Writers {
         }
     }
 
-    /// How many writes were acknowledged so far.
+    /// The number of writes acknowledged so far.
     #[must_use]
     pub fn count(&self) -> usize {
         locked(&self.acknowledged).len()
     }
 
-    /// The names acknowledged so far.
+    /// The names of the writes acknowledged so far.
     #[must_use]
     pub fn acknowledged(&self) -> BTreeSet<String> {
         locked(&self.acknowledged).clone()
     }
 
-    /// Ends the writers, whose server may be gone already, and returns what was acknowledged.
+    /// Stops the writers and returns the names of the acknowledged writes. The server may already be down.
     ///
     /// # Panics
-    /// If a writer was answered something else than a success.
+    /// If a writer received an unexpected status.
     pub fn stop(self) -> BTreeSet<String> {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
-            thread.join().expect("a writer ends well");
+            thread.join().expect("a writer does not panic");
         }
         locked(&self.acknowledged).clone()
     }
 }
 
-/// What the writers of one round share.
+/// The state shared by the writers of one round.
 #[derive(Clone)]
 struct Run {
     round: String,
@@ -136,7 +137,7 @@ impl Run {
     }
 }
 
-/// Writes until told to stop or until the server is gone.
+/// Writes until stopped, or until the connection to the server fails.
 async fn writes(identity: &Identity, run: &Run) {
     let Ok(mut connection) = identity.connect().await else {
         return;
@@ -144,15 +145,15 @@ async fn writes(identity: &Identity, run: &Run) {
     while !run.is_over() {
         let name = run.next();
         let Ok(answer) = run.write(&mut connection, &name).await else {
-            // Neither acknowledged nor refused: it may be there or not.
+            // The outcome is unknown: the object may or may not have been stored.
             return;
         };
         assert_eq!(answer.status, 201, "{name}: {}", answer.text());
     }
 }
 
-/// Writes until told to stop, at whatever server takes it. Without a leader servers refuse or say
-/// that they don't know; anything else is a failure.
+/// Writes until stopped, switching servers on errors. Only the statuses that servers return without a leader (429, 500,
+/// 503, 504) are tolerated.
 async fn writes_over(servers: &[Identity], run: &Run) {
     for server in servers.iter().cycle() {
         if run.is_over() {
@@ -188,7 +189,7 @@ fn object(name: &str, round: &str) -> Value {
     })
 }
 
-/// What an object of that name must contain: its length and its text follow from the name.
+/// The expected value of the object with this name. Both its length and its text are derived from the name.
 fn value(name: &str) -> String {
     let number = name
         .rsplit('-')
@@ -201,10 +202,10 @@ fn value(name: &str) -> String {
         .collect()
 }
 
-/// What a list lacks of the acknowledged, or has in part.
+/// Checks that a list contains every acknowledged write, and that all written objects are intact.
 ///
 /// # Errors
-/// The first few names with what is wrong about them.
+/// The first few lost or corrupt objects.
 pub fn check(list: &Value, acknowledged: &BTreeSet<String>) -> Result<(), String> {
     let ours = || items(list).filter(|map| map["metadata"]["labels"]["round"].is_string());
     let found: BTreeSet<String> = ours().map(|map| text(&map["metadata"]["name"])).collect();
@@ -213,7 +214,7 @@ pub fn check(list: &Value, acknowledged: &BTreeSet<String>) -> Result<(), String
         .map(|name| format!("{name} is lost"));
     let torn = ours()
         .filter(|map| text(&map["data"]["value"]) != value(&text(&map["metadata"]["name"])))
-        .map(|map| format!("{} is not whole", map["metadata"]["name"]));
+        .map(|map| format!("{} is corrupt", map["metadata"]["name"]));
     let wrong: Vec<String> = lost.chain(torn).collect();
     if wrong.is_empty() {
         return Ok(());
@@ -221,7 +222,7 @@ pub fn check(list: &Value, acknowledged: &BTreeSet<String>) -> Result<(), String
     let first: Vec<&str> = wrong.iter().take(5).map(String::as_str).collect();
     let (all, many) = (acknowledged.len(), wrong.len());
     Err(format!(
-        "{many} of {all} acknowledged: {}",
+        "{many} problems among {all} acknowledged writes: {}",
         first.join(", ")
     ))
 }

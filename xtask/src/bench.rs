@@ -1,23 +1,23 @@
-//! `bench`: builds the release binary and the load generator, then lets the latter measure.
+//! `bench`: builds the release binary and the benchmark programs, then runs the benchmarks.
 
 use std::process::Command;
 
 use crate::shell::{self, Done, cargo, run};
 use crate::tools::{self, Need};
 
-/// Benchmarks of servers alone: these need no containers.
+/// Benchmarks that run only servers and so do not need Docker.
 const WITHOUT_ENGINE: [&str; 7] = [
     "schedule", "api", "roles", "api3", "failover", "slowdisk", "gateway",
 ];
 
-/// Asks for the binary as it is shipped: its build takes a quarter of an hour, so that what does not
-/// depend on it is measured with the release binary.
+/// Flag that selects the `dist` profile, in which Skiff is shipped. That build takes about 15 minutes, so the default
+/// is `release`.
 const SHIPPED: &str = "--dist";
 
-/// Runs the benchmarks that `args` name.
+/// Runs the benchmarks named in `args`.
 ///
 /// # Errors
-/// Something is missing, does not build, or fails under load.
+/// If a prerequisite is missing, a build fails, or a benchmark fails.
 pub(crate) fn bench(args: &[String]) -> Done {
     let (shipped, args) = split(args);
     for need in needs(&args) {
@@ -25,7 +25,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
     }
     let profile = if shipped { "dist" } else { "release" };
     run(cargo(["build", "--quiet", "--package", "skiff", "--profile"]).arg(profile))?;
-    // The load is a program of its own, beside the one that measures.
+    // Build all binaries: the load generator is separate from the benchmark runner.
     run(&mut cargo([
         "build",
         "--quiet",
@@ -34,7 +34,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
         "skiff-tests",
         "--bins",
     ]))?;
-    // The scheduler alone is measured by a program that links the engine.
+    // The scheduler benchmark is an example program of the `engine` crate.
     run(
         cargo(["build", "--quiet", "--release", "--package", "skiff-engine"])
             .args(["--example", "placements"]),
@@ -44,7 +44,7 @@ pub(crate) fn bench(args: &[String]) -> Done {
     run(bench.args(args).env("SKIFF_BIN", skiff))
 }
 
-/// Whether the binary is to be measured as it is shipped, and the other words.
+/// Returns whether `--dist` was given, and the remaining arguments.
 fn split(args: &[String]) -> (bool, Vec<String>) {
     let mut args = args.to_vec();
     let all = args.len();
@@ -52,7 +52,7 @@ fn split(args: &[String]) -> (bool, Vec<String>) {
     (args.len() < all, args)
 }
 
-/// What the benchmarks asked for can't do without; each flag takes the word after it.
+/// The prerequisites of the benchmarks named in `args`. Every flag is assumed to take one value.
 fn needs(args: &[String]) -> Vec<Need> {
     let mut words = args.iter().map(String::as_str);
     let mut names = Vec::new();

@@ -1,11 +1,11 @@
-//! `check` and `fix`: what must hold before a change is worth a test run. `check` never writes.
+//! `check` and `fix`: static checks to run before the tests. `check` never modifies files.
 
 use crate::shell::{self, Done, cargo, command, run};
 
-/// Format, lints, dependency rules and house rules.
+/// Checks formatting, lints, dependency rules and the `tidy` rules.
 ///
 /// # Errors
-/// The first tool that said no.
+/// The failure of the first tool that fails.
 pub(crate) fn check() -> Done {
     run(&mut cargo(["fmt", "--all", "--check"]))?;
     run(&mut cargo([
@@ -22,7 +22,7 @@ pub(crate) fn check() -> Done {
     } else {
         shell::say("skipped: cargo deny (not installed: cargo install cargo-deny)");
     }
-    // With the features of the whole workspace: the other tests then use the same build of the dependencies.
+    // `--workspace` unifies features, so the other tests can reuse this build of the dependencies.
     run(&mut cargo([
         "test",
         "--quiet",
@@ -32,10 +32,10 @@ pub(crate) fn check() -> Done {
     ]))
 }
 
-/// What `check` asks for and a tool can do by itself.
+/// Applies the automatic fixes of clippy and rustfmt.
 ///
 /// # Errors
-/// The first tool that said no.
+/// The failure of the first tool that fails.
 pub(crate) fn fix() -> Done {
     run(&mut cargo([
         "clippy",

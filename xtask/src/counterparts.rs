@@ -1,18 +1,19 @@
-//! Installs the real programs that Skiff is tested against in `target/clients/`: Docker, an ACME server, an S3 server,
-//! a registry and a firewall. Packages are only unpacked, so the machine's own programs and services stay as they are.
+//! Installs the real programs that Skiff is tested against into `target/clients/`: Docker, an ACME server, an S3
+//! server, a registry and a firewall. Packages are only unpacked, so the machine's own programs and services are not
+//! changed.
 
 use crate::clients::install;
 use crate::shell::{self, Done, Failure};
 use crate::tools;
 
-/// Defines `unpack SUITE PACKAGE…`.
+/// Shell code that defines the function `unpack SUITE PACKAGE…`.
 const UNPACK: &str = include_str!("unpack.sh");
 
 /// The commit of the last release.
 const PREVIOUS: &str = "5d3b3d4";
 
-/// dockerd and containerd of a Debian suite, in `docker-NAME/bin`. They use the machine's runc, since a newer one
-/// needs a newer libc.
+/// Installs dockerd and containerd from a Debian suite into `docker-NAME/bin`. They use the machine's runc, because a
+/// newer one needs a newer libc.
 pub(crate) fn docker(name: &str, suite: &str) -> Done {
     let script = format!(
         "{UNPACK} unpack {suite} docker.io containerd
@@ -22,7 +23,8 @@ pub(crate) fn docker(name: &str, suite: &str) -> Done {
     install(&format!("docker-{name}"), &script)
 }
 
-/// `pebble/bin/pebble` and its DNS server. Debian 12's version has no renewal information (ARI).
+/// Installs `pebble/bin/pebble` and its DNS server from sid, because Debian 12's version lacks ACME renewal information
+/// (ARI).
 pub(crate) fn pebble() -> Done {
     let script = format!(
         "{UNPACK} unpack sid pebble
@@ -32,20 +34,20 @@ pub(crate) fn pebble() -> Done {
     install("pebble", &script)
 }
 
-/// `registry/bin/docker-registry`.
+/// Installs `registry/bin/docker-registry`.
 pub(crate) fn registry() -> Done {
     let script = format!("{UNPACK} unpack bookworm docker-registry; link docker-registry");
     install("registry", &script)
 }
 
-/// ufw's files, in `ufw/root`.
+/// Unpacks ufw into `ufw/root`.
 pub(crate) fn ufw() -> Done {
     tools::installed("python3", "python3")?;
     tools::installed("iptables", "iptables")?;
     install("ufw", &format!("{UNPACK} unpack bookworm ufw"))
 }
 
-/// `minio/bin/minio`. Debian has no S3 server with Object Lock and temporary credentials.
+/// Installs `minio/bin/minio` from conda-forge. Debian has no S3 server with Object Lock and temporary credentials.
 pub(crate) fn minio() -> Done {
     if !tools::on_path("micromamba") {
         let why = "MinIO comes from conda-forge: install `micromamba` and put it on the PATH";
@@ -56,7 +58,7 @@ pub(crate) fn minio() -> Done {
     install("minio", script)
 }
 
-/// `previous/skiff`: the last release, built from this repository's history.
+/// Builds the last release from this repository's history as `previous/skiff`.
 pub(crate) fn previous_skiff() -> Done {
     let script = format!(
         r#"git -C {:?} archive --prefix source/ {PREVIOUS} >source.tar

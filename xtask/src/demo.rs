@@ -1,7 +1,8 @@
-//! `demo`: the whole path on one machine, told as it happens: one server or three, three agents, the
-//! shop behind its gateway, a database, a killed leader if there are several servers, a killed container; then,
-//! with visitors coming in all the time, scaling, a rollout, a lost node. Everything it starts it also
-//! ends.
+//! `demo`: a narrated tour of Skiff on one machine. It starts the servers, three agents, the shop behind a gateway, and
+//! a database. It kills the leader (if there are several servers) and a container. Then, under constant load, it shows
+//! scaling, a rollout and the loss of a node.
+//!
+//! It stops everything that it started, unless `--keep` is given.
 
 mod cluster;
 mod database;
@@ -23,17 +24,17 @@ use crate::shell::{Done, say};
 use crate::tools::{self, Need};
 
 const NODES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
-/// The shop's namespace, as its manifests have it.
+/// The namespace in the shop's manifests.
 const SHOP: &str = "shop";
-/// How many pods the shop's manifests ask for.
+/// Total number of pods in the shop's manifests.
 const PODS: usize = 9;
-/// And of them for the service that is scaled alone.
+/// Number of pods of the `user` service, which the demo scales.
 const USER_PODS: usize = 2;
 
-/// Runs the demo; `--keep` leaves the cluster running, `--stop` ends one that was left.
+/// Runs the demo. `--keep` leaves the cluster running, and `--stop` stops such a cluster.
 ///
 /// # Errors
-/// Something is missing, or what the demo shows did not happen.
+/// If a prerequisite is missing or a step does not have the expected result.
 pub(crate) fn demo(args: &[String]) -> Done {
     let (is_spark, args) = match args {
         [first, rest @ ..] if first == "spark" => (true, rest),
@@ -110,10 +111,10 @@ fn show(cluster: &mut Cluster) -> Done {
     killed_container(cluster)?;
     cluster.until_served(gateway, "/cart/ann")?;
 
-    title("From here on visitors come in all the time; what fails is counted");
+    title("Starting constant load on the shop; failed requests are counted");
     let load = Load::start(gateway);
     let shown = under_load(cluster, &load);
-    // The visitors leave in any case, before the gateway does.
+    // Stop the load even after a failure, and before the gateway stops.
     let left = load.stop();
     shown.and(left)
 }
@@ -121,7 +122,7 @@ fn show(cluster: &mut Cluster) -> Done {
 fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
     let wanted = USER_PODS * 2;
     title(&format!(
-        "Scaling one service alone: user from {USER_PODS} to {wanted}"
+        "Scaling one service: user from {USER_PODS} to {wanted} replicas"
     ));
     let replicas = format!("--replicas={wanted}");
     cluster.show(&["scale", "deployment/user", "-n", SHOP, &replicas])?;
@@ -148,7 +149,7 @@ fn under_load(cluster: &mut Cluster, load: &Load) -> Done {
 }
 
 fn killed_container(cluster: &mut Cluster) -> Done {
-    title("An accident: one container is killed behind Skiff's back");
+    title("Container failure: one container is killed directly in Docker");
     cluster.kill_one_container("cart")?;
     let began = Instant::now();
     cluster.until(
@@ -170,7 +171,7 @@ fn killed_container(cluster: &mut Cluster) -> Done {
 fn lost_node(cluster: &mut Cluster) -> Done {
     let lost = &*database::node(cluster)?;
     title(&format!(
-        "A bigger accident: node {lost} is lost, its agent and its containers together"
+        "Node failure: the agent and all containers of {lost} are killed"
     ));
     cluster.lose(lost)?;
     let began = Instant::now();
@@ -197,7 +198,7 @@ fn lost_node(cluster: &mut Cluster) -> Done {
     cluster.show(&["get", "nodes"])?;
 
     database::survives(cluster, lost)?;
-    title(&format!("{lost} comes back; nothing runs twice"));
+    title(&format!("{lost} comes back; no pod runs twice"));
     cluster.start_agent(lost)?;
     all_nodes_ready(cluster)?;
     whole_shop(cluster, PODS)?;
@@ -212,7 +213,7 @@ fn all_nodes_ready(cluster: &mut Cluster) -> Done {
     })
 }
 
-/// Waits until the shop has exactly so many pods and each of them is ready.
+/// Waits until the shop has exactly `pods` pods and all of them are ready.
 fn whole_shop(cluster: &mut Cluster, pods: usize) -> Done {
     cluster.until(
         "the whole shop is ready",

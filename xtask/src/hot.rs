@@ -1,13 +1,13 @@
-//! `cargo xtask hot`: finds out which functions a server and an agent call at their start and at rest, and
-//! writes `cli/hot.txt`. The linker puts them side by side.
+//! `cargo xtask hot`: traces which functions a server and an agent call at startup and while idle, and writes them to
+//! `cli/hot.txt`. The linker places them next to each other.
 
 use crate::shell::{self, Done, cargo, command};
 use crate::tools::{self, Need};
 
-/// Writes the list anew.
+/// Regenerates `cli/hot.txt`.
 ///
 /// # Errors
-/// There is no Docker Engine, Python or C compiler, or the machine is no x86-64.
+/// If Docker, Python or a C compiler is missing, or the machine is not x86-64.
 pub(crate) fn hot() -> Done {
     tools::provide(Need::Docker)?;
     tools::provide(Need::Network)?;

@@ -1,18 +1,18 @@
-//! The shop's image: one static binary in an image with nothing else, built without a network.
+//! Builds the shop's image, which contains only one static binary. Needs no network.
 
 use std::process::{Command, Stdio};
 
 use crate::shell::{self, Done, Failure, cargo, command, read};
 
-/// The tags, one for each version that a rollout can go between; they differ in `SHOP_VERSION`.
+/// The image tags, two so that a rollout can switch between them. They differ only in `SHOP_VERSION`.
 const VERSIONS: [&str; 2] = ["v1", "v2"];
-/// Tells an image that was made from the same binary from one that was not.
+/// Image label with the binary's SHA-256, used to skip the import if the binary is unchanged.
 const DIGEST_LABEL: &str = "io.skiff.shop.sha256";
 
-/// Makes `skiff/shop:v1` and `skiff/shop:v2`, unless they are there already.
+/// Builds `skiff/shop:v1` and `skiff/shop:v2`, unless they are up to date.
 ///
 /// # Errors
-/// The binary does not build, or the Engine refuses the image.
+/// If the build or the import into Docker fails.
 pub(crate) fn shop() -> Done {
     let folder = shell::target_dir().join("shop");
     let host = host_triple()?;
@@ -28,7 +28,7 @@ pub(crate) fn shop() -> Done {
         ])
         .arg("--target-dir")
         .arg(&folder)
-        // Nothing in the image can load a library.
+        // Link statically, because the image has no shared libraries.
         .env("RUSTFLAGS", "-C target-feature=+crt-static"),
     )?;
     let built = folder.join(host).join("release");
@@ -49,7 +49,7 @@ pub(crate) fn shop() -> Done {
     Ok(())
 }
 
-/// `docker import` of one file: no build context, no cache, no builder to install.
+/// Creates the image with `docker import`, which needs no build context, cache or builder.
 fn import(folder: &std::path::Path, tag: &str, version: &str, digest: &str) -> Done {
     shell::say(&format!("image {tag}"));
     let mut tar = Command::new("tar")
@@ -66,7 +66,7 @@ fn import(folder: &std::path::Path, tag: &str, version: &str, digest: &str) -> D
     import.arg("import");
     for change in [
         "ENTRYPOINT [\"/shop\"]".to_owned(),
-        // A number: the image has no user names.
+        // A numeric UID, because the image has no `/etc/passwd`.
         "USER 65534".to_owned(),
         "EXPOSE 8080".to_owned(),
         format!("ENV SHOP_VERSION={version}"),
@@ -99,12 +99,12 @@ fn import(folder: &std::path::Path, tag: &str, version: &str, digest: &str) -> D
     Ok(())
 }
 
-/// The machine's own target, whose standard library every Rust installation has.
+/// The host's target triple, whose standard library is always installed.
 fn host_triple() -> Done<String> {
     let about = read(Command::new("rustc").arg("-vV"))?;
     about
         .lines()
         .find_map(|line| line.strip_prefix("host: "))
         .map(str::to_owned)
-        .ok_or_else(|| Failure::Missing("`rustc -vV` names no host".to_owned()))
+        .ok_or_else(|| Failure::Missing("`rustc -vV` did not print a host triple".to_owned()))
 }

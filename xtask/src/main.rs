@@ -1,5 +1,5 @@
-//! `cargo xtask VERB`: the one list of verbs that people, the README and CI share.
-//! Needs nothing but cargo: no dependency, so that the first answer comes at once.
+//! `cargo xtask COMMAND`: the development commands used by developers, the README and CI. It has no dependencies, so
+//! that it builds quickly.
 
 mod bench;
 mod check;
@@ -23,29 +23,29 @@ use std::process::ExitCode;
 use shell::{Done, Failure};
 
 const USAGE: &str = "\
-usage: cargo xtask VERB
+usage: cargo xtask COMMAND
 
   demo [--servers 3] [--keep]
-                   the whole path on this machine: a server, three agents, a shop, some accidents;
-                   with --servers 3 also the loss of the leading server under a stream of writes;
-                   --keep leaves it running, `demo --stop` ends it
-  demo spark       Spark's Pi in cluster mode, beside the shop
+                   run a demo on this machine: a server, three agents, a shop and some failures;
+                   --servers 3 also kills the leader during a stream of writes;
+                   --keep leaves it running, `demo --stop` stops it
+  demo spark       run Spark's Pi example in cluster mode, next to the shop
   test [--full] [ARGS…]
-                   a test of every feature; --full adds old clients, Java, emulated machines, most
+                   test every feature; --full adds old clients, Java, emulated machines, most
                    seeds and older versions of Docker; ARGS go to the test runner
-  check            format, lints, dependency rules and house rules; writes nothing
-  fix              what `check` asks for and a tool can do by itself
+  check            check formatting, lints, dependency rules and tidy rules; changes no files
+  fix              apply the automatic fixes of clippy and rustfmt
   bench [NAME]…    boot, memory, api, api3, roles, pods, rollout, outage, services, gateway, failover,
                    streams, slowdisk (all, if none is named); --json FILE, --kills N of failover (30),
                    --minutes N of slowdisk (10), --outages N (20), --rounds N of gateway (5),
                    --megabytes N of streams (1000);
-                   --dist measures the binary as it is shipped: smaller, and long to build;
-                   api brings api3 along; failover measures etcd too where Debian's is installed
-  sim [ARGS…]      a thousand simulated clusters; --seeds N, --from N, or arguments of `skiff sim`
-  schema [VERSION] the types of Kubernetes, api/schema.txt, from public data (1.37)
-  hot              the functions that run at rest, cli/hot.txt; when `bench memory` has grown
-  clients          the clients and servers that the tests need, into target/clients
-  image            the demo shop's images skiff/shop:v1 and :v2";
+                   --dist measures the binary as it is shipped (smaller, slow to build);
+                   api includes api3; failover measures etcd too where Debian's is installed
+  sim [ARGS…]      simulate 1000 clusters; --seeds N, --from N, or arguments of `skiff sim`
+  schema [VERSION] regenerate api/schema.txt from the Kubernetes sources (1.37)
+  hot              regenerate cli/hot.txt (functions run while idle); use it when `bench memory` grows
+  clients          install the clients and servers that the tests need into target/clients
+  image            build the demo shop's images skiff/shop:v1 and :v2";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -78,6 +78,8 @@ fn run(args: &[String]) -> Done {
             shell::say(USAGE);
             Ok(())
         }
-        other => Err(Failure::Usage(format!("no verb `{other}`\n{USAGE}"))),
+        other => Err(Failure::Usage(format!(
+            "unknown command `{other}`\n{USAGE}"
+        ))),
     }
 }

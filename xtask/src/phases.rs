@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use crate::shell::{self, Done};
 
-/// Runs one phase and prints its duration, also if it fails.
+/// Runs one phase and prints its duration, even if it fails.
 pub(crate) fn timed<T>(name: &str, phase: impl FnOnce() -> Done<T>) -> Done<T> {
     let began = Instant::now();
     let outcome = phase();

@@ -7,11 +7,11 @@ use crate::suites::{RULES, is_full_only};
 
 /// Which tests to run.
 pub(crate) struct Selection {
-    /// Only these suites; if empty, all suites and all other tests.
+    /// The suites to run. If empty, all suites and all other tests run.
     pub(crate) suites: Vec<&'static str>,
-    /// Suites to leave out; `full` stands for every module of that name.
+    /// The suites to skip. `full` matches every module with that name.
     pub(crate) excluded: Vec<&'static str>,
-    /// The Docker of the test hosts, if not the default.
+    /// The Docker version of the test hosts; `None` for the default.
     pub(crate) docker: Option<&'static str>,
 }
 
@@ -28,7 +28,8 @@ impl Selection {
         run(nextest.args(with_filter(&filter(&self.suites, &self.excluded), args)))
     }
 
-    /// Each end-to-end test gets its own process, as with nextest: it holds its address ranges until that ends.
+    /// Runs the tests with `cargo test`. As with nextest, each end-to-end test gets its own process, because it holds
+    /// its IP ranges until the process exits.
     fn run_with_cargo(&self, args: &[String]) -> Done {
         let suites = || self.cargo(["test", "--test=suites"]);
         let list = shell::read(suites().args(args).args(["--", "--list"]))?;
@@ -69,7 +70,7 @@ impl Selection {
     }
 }
 
-/// A filterset of nextest.
+/// Builds a nextest filterset that selects `suites` without `excluded`.
 fn filter(suites: &[&str], excluded: &[&str]) -> String {
     let any = |names: &[&str]| {
         let each = names.iter().map(|name| match *name {
@@ -89,7 +90,8 @@ fn filter(suites: &[&str], excluded: &[&str]) -> String {
     }
 }
 
-/// The arguments for nextest. It runs what any of its filtersets matches, so `filter` has to narrow each of the user's.
+/// Adds `filter` to nextest's arguments. nextest runs the union of its filtersets, so `filter` is combined with each of
+/// the user's.
 fn with_filter(filter: &str, args: &[String]) -> Vec<String> {
     let mut args = args.to_vec();
     let is_flag = |word: &str| matches!(word, "-E" | "--filterset");

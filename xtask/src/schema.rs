@@ -1,18 +1,17 @@
-//! `cargo xtask schema`: Kubernetes' types as a compact table, `api/schema.txt`, from the Go modules in which
-//! they are defined.
+//! `cargo xtask schema`: generates `api/schema.txt`, a compact table of Kubernetes' types, from their Go modules.
 
 use crate::shell::{self, Done, Failure, command};
 
-/// The version of Kubernetes whose types are taken if none is named.
+/// The default Kubernetes version.
 const VERSION: &str = "1.37";
 
-/// The modules.
+/// The Kubernetes Go modules that define the types.
 const MODULES: [&str; 3] = ["api", "apimachinery", "apiextensions-apiserver"];
 
-/// Writes the table anew, for the version in `args` if there is one.
+/// Regenerates the table, for the Kubernetes version in `args` if one is given.
 ///
 /// # Errors
-/// Python or git is missing, or the modules cannot be fetched or have no such version.
+/// If Python or git is missing, or the modules cannot be fetched at that version.
 pub(crate) fn schema(args: &[String]) -> Done {
     let version = match args {
         [] => VERSION,

@@ -1,33 +1,33 @@
-//! Starting other programs: each is shown before it runs, and each failure names what was run.
+//! Helpers for running other programs. Every failure includes the command that was run.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-/// The outcome of a step that other steps wait for.
+/// The result of an xtask step.
 pub(crate) type Done<T = ()> = Result<T, Failure>;
 
-/// Why a verb stopped.
+/// Why an xtask command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The command line makes no sense.
+    /// The arguments are invalid.
     Usage(String),
-    /// A program could not be started at all.
+    /// A program could not be started.
     Start {
         command: String,
         source: std::io::Error,
     },
-    /// A program ran and said no.
+    /// A program exited with a failure status.
     Exit {
         command: String,
         status: std::process::ExitStatus,
         said: String,
     },
-    /// Something has to be there that only the person can provide.
+    /// A prerequisite is missing, and the user must provide it.
     Missing(String),
-    /// What was to be shown did not happen.
+    /// A demo step did not have the expected result.
     Broken(String),
-    /// A file of our own could not be read or written.
+    /// A file could not be read or written.
     File {
         path: PathBuf,
         source: std::io::Error,
@@ -38,7 +38,7 @@ impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(text) | Self::Missing(text) | Self::Broken(text) => f.write_str(text),
-            Self::Start { command, source } => write!(f, "start `{command}`: {source}"),
+            Self::Start { command, source } => write!(f, "cannot start `{command}`: {source}"),
             Self::Exit {
                 command,
                 status,
@@ -56,16 +56,19 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Prints a line to the person.
-#[expect(clippy::print_stdout, reason = "the one place where xtask talks")]
+/// Prints a line to standard output.
+#[expect(
+    clippy::print_stdout,
+    reason = "the only place where xtask writes to stdout"
+)]
 pub(crate) fn say(line: &str) {
     println!("{line}");
 }
 
-/// Shows a command, then runs it with this terminal as its own.
+/// Prints a command, then runs it with inherited standard streams.
 ///
 /// # Errors
-/// [`Failure::Start`] and [`Failure::Exit`].
+/// [`Failure::Start`] or [`Failure::Exit`].
 pub(crate) fn run(command: &mut Command) -> Done {
     say(&format!("$ {}", shown(command)));
     let status = command.status().map_err(|source| start(command, source))?;
@@ -79,10 +82,10 @@ pub(crate) fn run(command: &mut Command) -> Done {
     })
 }
 
-/// Runs a command in silence and returns what it printed, trimmed.
+/// Runs a command without showing it and returns its trimmed standard output.
 ///
 /// # Errors
-/// [`Failure::Start`], and [`Failure::Exit`] with what it said on standard error.
+/// [`Failure::Start`], or [`Failure::Exit`] with the command's standard error.
 pub(crate) fn read(command: &mut Command) -> Done<String> {
     let output = command
         .stdin(Stdio::null())
@@ -99,7 +102,7 @@ pub(crate) fn read(command: &mut Command) -> Done<String> {
     Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
-/// Writes a file of the project: the text and a newline.
+/// Writes `text` and a newline to `file`, relative to the repository root.
 ///
 /// # Errors
 /// [`Failure::File`].
@@ -108,7 +111,7 @@ pub(crate) fn write(file: &str, text: &str) -> Done {
     std::fs::write(&path, format!("{text}\n")).map_err(|source| Failure::File { path, source })
 }
 
-/// Whether a command can be started and ends well; prints nothing.
+/// Whether a command starts and exits successfully. Prints nothing.
 pub(crate) fn works(command: &mut Command) -> bool {
     command
         .stdin(Stdio::null())
@@ -118,18 +121,19 @@ pub(crate) fn works(command: &mut Command) -> bool {
         .is_ok_and(|status| status.success())
 }
 
-/// A command by its name and arguments.
+/// Builds a command that runs in the repository root.
 pub(crate) fn command<const N: usize>(program: &str, args: [&str; N]) -> Command {
     let mut command = Command::new(program);
     command.args(args).current_dir(root());
     command
 }
 
-/// Cargo itself, the same one that started us, working in the repository's root.
+/// Builds a command for the cargo that started xtask, running in the repository root.
 pub(crate) fn cargo<const N: usize>(args: [&str; N]) -> Command {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut cargo = command(&cargo, args);
-    // `cargo run` has set these for xtask. Build scripts watch them, and would run again for the next plain `cargo`.
+    // `cargo run` set these for xtask. Build scripts watch them, so passing them on would cause a rebuild at the next
+    // plain `cargo` run.
     for (name, _) in std::env::vars_os() {
         if name.to_str().is_some_and(|name| {
             name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
@@ -147,12 +151,12 @@ pub(crate) fn root() -> &'static Path {
         .unwrap_or(Path::new("."))
 }
 
-/// Where cargo puts what it builds.
+/// Cargo's target directory.
 pub(crate) fn target_dir() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
-/// Whether this run is a gate: nothing may be left out.
+/// Whether this is a CI run, in which no test may be skipped.
 pub(crate) fn on_ci() -> bool {
     std::env::var("CI").is_ok_and(|value| !value.is_empty() && value != "false")
 }
@@ -177,7 +181,7 @@ fn shown(command: &Command) -> String {
         .join(" ")
 }
 
-/// Waits between two looks at something outside this process.
+/// Sleeps between two polls of another process.
 #[expect(
     clippy::disallowed_methods,
     reason = "another program's progress can only be polled"

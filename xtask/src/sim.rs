@@ -1,18 +1,18 @@
-//! `sim`: builds the release binary, and lets it simulate a thousand small clusters.
+//! `sim`: builds the release binary and simulates 1000 small clusters with it.
 
 use crate::shell::{Done, Failure, command, run};
 use crate::tools;
 
-/// The same seeds as in `cargo xtask test --full`.
+/// Default number of seeds, the same as in `cargo xtask test --full`.
 const SEEDS: u64 = 1000;
-/// Small clusters for a short time: a thousand of them find more than one large one.
+/// Small, short simulations: a thousand of them find more bugs than one large one.
 const SIZE: [&str; 4] = ["--nodes", "5", "--seconds", "60"];
 
-/// Runs `--seeds N` seeds from `--from N` on; half of them with each workload; other arguments go to
-/// `skiff sim` instead.
+/// Runs `--seeds N` seeds starting at `--from N`, half with each workload. Any other arguments are passed to `skiff
+/// sim` and replace the default size and workloads.
 ///
 /// # Errors
-/// An argument makes no sense, the build fails, or an invariant was violated.
+/// If an argument is invalid, the build fails, or an invariant is violated.
 pub(crate) fn sim(args: &[String]) -> Done {
     let (mut seeds, mut from, mut others) = (SEEDS, 1, Vec::new());
     let mut args = args.iter();

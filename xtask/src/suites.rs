@@ -1,11 +1,12 @@
-//! The end-to-end suites, and what each needs from the machine.
+//! The end-to-end test suites and their prerequisites.
 
 use crate::tools::Need::{self, *};
 
-/// A module of `tests/tests/suites/`, and what it cannot run without.
+/// A suite's module name and its prerequisites.
 pub(crate) type Suite = (&'static str, &'static [Need]);
 
-/// Every suite; `tidy` checks that none is missing. A row for a module `full` inside a suite lists its further needs.
+/// All suites; `tidy` checks that none is missing. A `SUITE::full` row lists the additional prerequisites of that
+/// suite's `full` module.
 #[rustfmt::skip]
 pub(crate) const SUITES: &[Suite] = &[
     ("access", &[Docker, Busybox, Network, Clients]),
@@ -65,10 +66,10 @@ pub(crate) const SUITES: &[Suite] = &[
     ("workloads", &[Nodes, Clients]),
 ];
 
-/// `network/tests/rules.rs`, the only test binary of another package with needs of its own.
+/// The network crate's `rules` tests, the only test binary outside the suites that has prerequisites.
 pub(crate) const RULES: Suite = ("rules", &[Hosts]);
 
-/// Whether a suite belongs to the full run only.
+/// Whether a suite runs only with `--full`.
 pub(crate) fn is_full_only(name: &str) -> bool {
     name.split("::").any(|module| module == "full")
 }

@@ -1,13 +1,13 @@
-//! Reading a table as `skiff get` prints it: columns start where their headings start.
+//! Parses a table printed by `skiff get`. Each column starts where its heading starts.
 
-/// A printed table.
+/// A parsed table.
 pub(crate) struct Table<'a> {
     header: &'a str,
     rows: Vec<&'a str>,
 }
 
 impl<'a> Table<'a> {
-    /// Takes the first line for the headings.
+    /// Parses a table whose first line is the headings.
     pub(crate) fn parse(text: &'a str) -> Self {
         let mut lines = text.lines();
         Self {
@@ -16,12 +16,12 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// How many rows there are.
+    /// The number of rows, excluding the headings.
     pub(crate) fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// One column's cells, from top to bottom; empty if no heading is called so.
+    /// The cells of one column, from top to bottom; empty if there is no such heading.
     pub(crate) fn column(&self, heading: &str) -> Vec<&'a str> {
         let Some((start, end)) = self.bounds(heading) else {
             return Vec::new();
@@ -34,8 +34,8 @@ impl<'a> Table<'a> {
         self.rows.iter().map(cell).collect()
     }
 
-    /// Where a column starts and where the next one does. Headings have no spaces next to each
-    /// other, columns have.
+    /// The start offsets of a column and of the next one. Columns are separated by at least two spaces; a heading
+    /// contains only single spaces.
     fn bounds(&self, heading: &str) -> Option<(usize, usize)> {
         let starts: Vec<usize> = (0..self.header.len())
             .filter(|at| {

@@ -1,5 +1,5 @@
-//! `test`: builds once, installs what the suites need, runs every suite that can run here, and says what was skipped
-//! and why. On CI nothing may be skipped.
+//! `test`: builds once, installs the suites' prerequisites, runs every suite that can run on this machine, and reports
+//! what was skipped and why. On CI, a skipped suite is an error.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +9,22 @@ use crate::shell::{self, Done, Failure, cargo, run};
 use crate::suites::{RULES, SUITES, Suite, is_full_only};
 use crate::tools::{self, Need};
 
-/// Adds the slow tests, and runs the multi-host suites on older versions of Docker too.
+/// Flag that adds the slow tests and also runs the multi-host suites on older Docker versions.
 const FULL: &str = "--full";
-/// The multi-host suites run on these in the full run. `system` is 20.10 on Debian 12.
+/// The older Docker versions for `--full`. `system` is the machine's own, 20.10 on Debian 12.
 const OLDER_DOCKERS: [&str; 2] = ["26", "system"];
 
-/// Suites that cannot run here, each with the first thing that it lacks.
+/// The suites that cannot run here, each with its first missing prerequisite.
 type Skipped = BTreeMap<&'static str, String>;
 
-/// Runs the tests; arguments other than `--full` go to the test runner.
+/// Runs the tests. Arguments other than `--full` are passed to the test runner.
 ///
 /// # Errors
-/// A failed test, a failed build, or on CI a suite that cannot run.
+/// If the build or a test fails, or if a suite cannot run on CI.
 pub(crate) fn test(args: &[String]) -> Done {
     let is_full = args.iter().any(|arg| arg == FULL);
     let args: Vec<String> = args.iter().filter(|arg| *arg != FULL).cloned().collect();
-    // The build has the processors while the installations wait for the network.
+    // Build and install in parallel: the build is CPU-bound and the installation is network-bound.
     let (skipped, built) = std::thread::scope(|scope| {
         let building = scope.spawn(|| timed("build", build));
         (timed("install", || install(is_full)), building.join())
@@ -87,7 +87,7 @@ fn report(skipped: &Skipped) -> String {
     format!("WARNING: {} SUITE(S) NOT RUN:{lines}", skipped.len())
 }
 
-/// Goes on after a failure, and returns the first one.
+/// Runs all test phases, even after a failure, and returns the first failure.
 fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
     let mut excluded: Vec<&str> = skipped.keys().copied().collect();
     excluded.extend((!is_full).then_some("full"));
@@ -103,7 +103,7 @@ fn run_all(is_full: bool, skipped: &Skipped, args: &[String]) -> Done {
             suites: SUITES.iter().filter_map(on_nodes).collect(),
             ..all
         };
-        // Those tests choose their versions themselves, or do not depend on one.
+        // The `full` tests choose their own Docker version or do not depend on one.
         again.excluded.push("full");
         for docker in OLDER_DOCKERS {
             again.docker = Some(docker);

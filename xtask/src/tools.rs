@@ -1,5 +1,5 @@
-//! What the machine must have for the tests and the demo, and how to get it: on Debian as root it
-//! is installed; anywhere else the person is told exactly what to do.
+//! Prerequisites of the tests and the demo. As root on Debian they are installed automatically; otherwise the error
+//! tells the user what to do.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt;
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 use crate::shell::{self, Done, Failure, cargo, command, run};
 use crate::{clients, counterparts, image};
 
-/// How long a freshly started Docker Engine may take to answer.
+/// How long a newly started Docker daemon may take to respond.
 const ENGINE_START_MAX: Duration = Duration::from_secs(60);
 
-/// Something that a suite or a verb can't do without.
+/// A prerequisite of a test suite or an xtask command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
-    /// An answering Docker Engine.
+    /// A running Docker daemon.
     Docker,
     /// The demo shop's images.
     Shop,
@@ -30,25 +30,25 @@ pub(crate) enum Need {
     OldHelm,
     /// The Java client, which is large.
     Fabric8,
-    /// An emulated machine with another kernel.
+    /// A QEMU virtual machine with a different kernel.
     Guest,
-    /// A static busybox, from which test images are made.
+    /// A static BusyBox, from which test images are built.
     Busybox,
-    /// The right to mount file systems, and ext4's tools.
+    /// Permission to mount file systems, and the ext4 tools.
     Mounts,
-    /// The right to run a second Docker Engine.
+    /// Permission to run a second Docker daemon.
     SecondEngine,
-    /// A way to run a program with a wrong clock.
+    /// `faketime`, to run a program with a wrong clock.
     Faketime,
-    /// `dig`, to ask a resolver.
+    /// `dig`, to query a DNS server.
     Dig,
-    /// `curl`, as a client that everybody knows.
+    /// `curl`, as a standard HTTP client.
     Curl,
-    /// The right to make network namespaces, and the tools for it.
+    /// Permission to create network namespaces, and the tools to configure them.
     Hosts,
-    /// The right to say where packets go, and the program for it.
+    /// Permission to change nftables rules, and `nft`.
     Network,
-    /// Test hosts that run pods, each on the newest Docker that Debian has.
+    /// Test hosts that run pods, each with Debian's newest Docker.
     Nodes,
     /// Docker 26, from Debian 13.
     Docker26,
@@ -58,20 +58,20 @@ pub(crate) enum Need {
     S3,
     /// The reference image registry.
     Registry,
-    /// The firewall ufw.
+    /// The ufw firewall.
     Ufw,
     /// The previous release of Skiff, to upgrade from.
     Previous,
-    /// nginx, to be measured against.
+    /// nginx, as a benchmark baseline.
     Nginx,
-    /// `HAProxy`, to be measured against.
+    /// `HAProxy`, as a benchmark baseline.
     Haproxy,
 }
 
-/// Makes sure that a need is met, installing what is missing if that can be done without asking.
+/// Ensures that a prerequisite is met, installing it if that is possible without user interaction.
 ///
 /// # Errors
-/// [`Failure::Missing`] with what the person can do about it; others if an attempt failed.
+/// [`Failure::Missing`] with instructions for the user, or another failure if the installation fails.
 pub(crate) fn provide(need: Need) -> Done {
     match need {
         Need::Docker => docker(),
@@ -84,7 +84,7 @@ pub(crate) fn provide(need: Need) -> Done {
         Need::Guest => clients::guest(),
         Need::Busybox => busybox(),
         Need::Mounts => mounts(),
-        Need::SecondEngine => root("starting a Docker Engine"),
+        Need::SecondEngine => root("starting a second Docker daemon"),
         Need::Faketime => installed("faketime", "faketime"),
         Need::Dig => installed("dig", "dnsutils"),
         Need::Curl => installed("curl", "curl"),
@@ -119,15 +119,15 @@ fn docker() -> Done {
     }
     if !is_root() {
         return Err(Failure::Missing(
-            "the Docker Engine does not answer: start it (systemctl start docker) and make sure \
-             that you may use it (`docker info` must work)"
+            "Docker is not responding: start it (systemctl start docker) and make sure that you have \
+                 access (`docker info` must work)"
                 .to_owned(),
         ));
     }
     start_engine()
 }
 
-/// Starts the Engine as the init system would, or by itself where none runs (in a container).
+/// Starts Docker through systemd, or directly if there is no systemd (as in a container).
 fn start_engine() -> Done {
     if Path::new("/run/systemd/system").exists() {
         run(&mut command("systemctl", ["start", "docker"]))?;
@@ -155,7 +155,7 @@ fn start_engine() -> Done {
     while !engine_answers() {
         if began.elapsed() > ENGINE_START_MAX {
             return Err(Failure::Missing(format!(
-                "the Docker Engine did not answer within {} s of its start",
+                "Docker did not respond within {} s of starting",
                 ENGINE_START_MAX.as_secs()
             )));
         }
@@ -181,7 +181,7 @@ fn busybox() -> Done {
 fn mounts() -> Done {
     if !is_root() {
         return Err(Failure::Missing(
-            "mounting a file system takes root".to_owned(),
+            "mounting a file system requires root".to_owned(),
         ));
     }
     installed("mkfs.ext4", "e2fsprogs")?;
@@ -195,7 +195,7 @@ fn mounts() -> Done {
 }
 
 fn hosts() -> Done {
-    root("making network namespaces")?;
+    root("creating network namespaces")?;
     installed("ip", "iproute2")?;
     installed("sysctl", "procps")?;
     installed("nft", "nftables")
@@ -209,11 +209,11 @@ fn nodes() -> Done {
 }
 
 fn network() -> Done {
-    root("connecting pods over the addresses of services")?;
+    root("setting up nftables rules for Services")?;
     installed("nft", "nftables")
 }
 
-/// Installs `package` from Debian if `program` is not there.
+/// Installs the Debian `package` if `program` is not found.
 pub(crate) fn installed(program: &str, package: &str) -> Done {
     if on_path(program) {
         return Ok(());
@@ -221,7 +221,7 @@ pub(crate) fn installed(program: &str, package: &str) -> Done {
     install(program, package)
 }
 
-/// Installs `package` from Debian, for the missing `program`.
+/// Installs the Debian `package` that provides the missing `program`.
 pub(crate) fn install(program: &str, package: &str) -> Done {
     if !is_root() || !on_path("apt-get") {
         return Err(Failure::Missing(format!(
@@ -242,7 +242,7 @@ pub(crate) fn install(program: &str, package: &str) -> Done {
 
 pub(crate) fn on_path(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    // Root's tools are not on every login's path, but they can be run all the same.
+    // The sbin directories are not on every user's PATH, but their programs can still be run.
     let more = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     std::env::split_paths(&path)
         .chain(more)
@@ -253,7 +253,7 @@ fn root(what: &str) -> Done {
     if is_root() {
         return Ok(());
     }
-    Err(Failure::Missing(format!("{what} takes root")))
+    Err(Failure::Missing(format!("{what} requires root")))
 }
 
 fn is_root() -> bool {

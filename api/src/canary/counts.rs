@@ -1,36 +1,36 @@
-//! What is counted of one version of a service: answers by how long they took, and failures.
+//! Response counts for one version of a Service: a latency histogram and an error count.
 //!
-//! The buckets are a quarter of an octave wide, so that two times in one bucket differ by a quarter
-//! at most: coarser ones could not tell a canary that is half as slow again from one that is not.
+//! There are four buckets per power of two, so two latencies in one bucket differ by at most 25%. Coarser buckets could
+//! not reliably detect a canary that is 50% slower.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Longer than this is as long as this, in microseconds: half an hour.
+/// Latencies are capped at this many microseconds, about half an hour.
 const MICROS_MAX: u64 = (1 << 31) - 1;
 
-/// How many buckets there are.
+/// The number of latency buckets.
 pub const BUCKETS: u8 = 120;
 
-/// Counts that only grow, or what they grew by.
+/// Monotonic response counters, or the difference between two readings of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Answers with 5xx.
+    /// The number of 5xx responses.
     pub errors: u64,
-    /// All answers, by [`bucket`].
+    /// The number of responses in each latency [`bucket`].
     pub latency: BTreeMap<u8, u64>,
 }
 
 impl Counts {
-    /// All answers.
+    /// The total number of responses.
     #[must_use]
     pub fn requests(&self) -> u64 {
         let counts = self.latency.values();
         counts.fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// Adds what was counted elsewhere.
+    /// Adds `more` to these counts.
     pub fn add(&mut self, more: &Self) {
         self.errors = self.errors.saturating_add(more.errors);
         for (bucket, count) in &more.latency {
@@ -39,8 +39,7 @@ impl Counts {
         }
     }
 
-    /// What was counted since `earlier`; `None` if something is lower now, so that these are not the
-    /// same counters any more.
+    /// The increase since `earlier`; `None` if a counter has decreased, which means that the counters were reset.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Option<Self> {
         let mut grown = Self {
@@ -56,7 +55,7 @@ impl Counts {
     }
 }
 
-/// The bucket of a time.
+/// The histogram bucket for a latency.
 #[must_use]
 pub fn bucket(micros: u64) -> u8 {
     let micros = micros.min(MICROS_MAX);
@@ -68,7 +67,7 @@ pub fn bucket(micros: u64) -> u8 {
     u8::try_from(u64::from(octave) * 4 + quarter).unwrap_or(u8::MAX)
 }
 
-/// The shortest time of a bucket, and the shortest that is too long for it, in microseconds.
+/// The inclusive lower and exclusive upper bound of a bucket, in microseconds.
 #[must_use]
 pub fn bounds_micros(bucket: u8) -> (u64, u64) {
     (lowest(u64::from(bucket)), lowest(u64::from(bucket) + 1))

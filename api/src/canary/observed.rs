@@ -1,23 +1,23 @@
-//! What a gateway tells the leader of a canary that it serves.
+//! The canary statistics that a gateway reports to the leader.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Counts, Step};
 
-/// What was counted of an Ingress' canary, and beside it, since the gateway first served it.
+/// Response counts for the canary and the stable version of one Ingress, since the gateway began to serve the canary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Observed {
-    /// The Ingress' namespace.
+    /// The namespace of the Ingress.
     pub namespace: String,
-    /// Its name.
+    /// The name of the Ingress.
     pub name: String,
-    /// Its uid.
+    /// The uid of the Ingress.
     pub uid: String,
-    /// The step that the gateway has in effect.
+    /// The step that the gateway is currently serving.
     pub step: Step,
-    /// Of the requests that the canary could have got and did not.
+    /// Counts for requests that were eligible for the canary but went to the stable version.
     pub stable: Counts,
-    /// Of those that it got.
+    /// Counts for requests that went to the canary.
     pub canary: Counts,
 }

@@ -1,30 +1,30 @@
-//! How a canary is judged: `gateway.skiff.io/canary-auto-…`.
+//! The settings of automatic canary analysis: the `gateway.skiff.io/canary-auto-…` annotations.
 
 use std::time::Duration;
 
 use super::PREFIX;
 use crate::duration;
 
-/// The settings, and in `Default` what holds where an Ingress says nothing.
+/// The settings of one canary. `Default` supplies the values that the Ingress does not set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// `canary-auto-step`: how many of a hundred requests more the canary gets at each step.
+    /// `canary-auto-step`: the percentage points added to the canary's weight at each step.
     pub step_percent: u8,
-    /// `canary-auto-interval`: how long a step takes at least.
+    /// `canary-auto-interval`: the minimum duration of a step.
     pub interval: Duration,
-    /// `canary-auto-requests`: a step with fewer requests to the canary is not judged.
+    /// `canary-auto-requests`: the minimum number of canary requests before a step is evaluated.
     pub requests: u64,
-    /// `canary-auto-errors`, in hundredths of a percentage point: how much larger the canary's share
-    /// of failed requests may be.
+    /// `canary-auto-errors`: how far the canary's error rate may exceed the stable version's, in hundredths of a
+    /// percentage point.
     pub errors_basis_points: u32,
-    /// `canary-auto-latency`: how many percent higher the canary's p99 may be.
+    /// `canary-auto-latency`: how far the canary's p99 latency may exceed the stable version's, in percent.
     pub latency_percent: u32,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            // Step, interval and share of errors are Flagger's customary ones.
+            // The step, interval and error threshold are the values commonly used with Flagger.
             step_percent: 10,
             interval: Duration::from_secs(60),
             requests: 50,
@@ -34,13 +34,13 @@ impl Default for Settings {
     }
 }
 
-/// More requests than this in one step are no least number any more.
+/// The largest accepted value of `canary-auto-requests`.
 const REQUESTS_MAX: u64 = 1_000_000;
-/// A canary a hundred times slower than the stable version: whoever writes this wants no limit.
+/// The largest accepted value of `canary-auto-latency`: a hundred times slower, which is effectively no limit.
 const LATENCY_MAX: u64 = 10_000;
 
 impl Settings {
-    /// All settings of some annotations, which `get` finds by their whole names.
+    /// Parses the settings from annotations, which `get` looks up by full name. Invalid values keep the default.
     pub(super) fn read<'a>(get: impl Fn(&str) -> Option<&'a str>) -> Self {
         let mut settings = Self::default();
         for name in ["step", "interval", "requests", "errors", "latency"] {
@@ -54,10 +54,10 @@ impl Settings {
         settings
     }
 
-    /// Changes one setting, named as in `canary-auto-NAME`.
+    /// Sets the setting `canary-auto-<name>`.
     ///
     /// # Errors
-    /// A sentence that says what the value must be.
+    /// A message that describes the valid values.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "step" => self.step_percent = narrow(whole(value, 1, 100)?),
@@ -77,20 +77,20 @@ fn whole(value: &str, min: u64, max: u64) -> Result<u64, String> {
     number.ok_or_else(|| format!("must be a number from {min} to {max}"))
 }
 
-/// A number that was checked to be within a bound that fits.
+/// Converts a number whose range has already been checked to a smaller type.
 fn narrow<T: TryFrom<u64> + Default>(number: u64) -> T {
     T::try_from(number).unwrap_or_default()
 }
 
-/// Percentage points with at most two decimals: `1`, `0.5`, `0.25`.
+/// Parses percentage points with at most two decimals, such as `1`, `0.5` or `0.25`, into basis points.
 fn basis_points(value: &str) -> Result<u32, String> {
     let wrong = || "must be percentage points from 0 to 100, like 1 or 0.25".to_owned();
-    let (whole, decimals) = value.split_once('.').unwrap_or((value, "0"));
+    let (units, decimals) = value.split_once('.').unwrap_or((value, "0"));
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_number(whole) || !is_number(decimals) || decimals.len() > 2 {
+    if !is_number(units) || !is_number(decimals) || decimals.len() > 2 {
         return Err(wrong());
     }
-    let points: u32 = format!("{whole}{decimals:0<2}")
+    let points: u32 = format!("{units}{decimals:0<2}")
         .parse()
         .map_err(|_| wrong())?;
     (points <= 10_000).then_some(points).ok_or_else(wrong)
@@ -107,7 +107,7 @@ mod tests {
             ("step", "0", "must be a number from 1 to 100"),
             ("step", "10%", "must be a number"),
             ("interval", "2s", ""),
-            ("interval", "0", "must be a time"),
+            ("interval", "0", "must be a duration"),
             ("requests", "500", ""),
             ("requests", "0", "must be a number from 1"),
             ("errors", "0", ""),

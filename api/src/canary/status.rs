@@ -1,23 +1,23 @@
-//! How far a canary is, as its Ingress' annotation has it: `PHASE: SERVICE and more`. For people;
-//! machines read the phase and the service, by which a verdict is known to be about this canary.
+//! The status annotation of a canary, in the form `PHASE: SERVICE DETAIL`. Programs read only the phase and the
+//! Service, which identifies the canary that the status refers to. The detail is for people.
 
 use std::fmt;
 
-/// How far a canary is.
+/// The phase of a canary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// It is being judged.
+    /// The analysis is still running.
     Progressing,
-    /// It gets everything.
+    /// The canary receives all requests.
     Promoted,
-    /// It gets nothing.
+    /// The canary receives no requests.
     RolledBack,
 }
 
 impl Phase {
     const ALL: [Self; 3] = [Self::Progressing, Self::Promoted, Self::RolledBack];
 
-    /// As people read it.
+    /// The phase as written in the annotation.
     #[must_use]
     pub const fn words(self) -> &'static str {
         match self {
@@ -28,19 +28,19 @@ impl Phase {
     }
 }
 
-/// A phase, of which canary, and what else there is to say.
+/// The parsed status annotation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// How far it is.
+    /// The current phase.
     pub phase: Phase,
-    /// As `canary-service` has it, without blanks.
+    /// The value of `canary-service`, without whitespace.
     pub service: String,
-    /// The rest of the sentence.
+    /// The human-readable rest of the annotation.
     pub detail: String,
 }
 
 impl Status {
-    /// Reads an annotation; `None` if somebody else wrote it.
+    /// Parses the annotation; `None` if it is not in the format that the controller writes.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (words, rest) = text.trim().split_once(": ")?;
@@ -56,7 +56,7 @@ impl Status {
     }
 }
 
-/// As the annotation has it.
+/// Formats the status as the annotation's value.
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = format!("{}: {} {}", self.phase.words(), self.service, self.detail);

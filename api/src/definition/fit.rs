@@ -1,20 +1,20 @@
-//! Brings a custom resource into the form of its schema: fields that it does not know are dropped, those that it has a
-//! default for are filled in. Whether the values are right is for the admission.
+//! Pruning and defaulting of custom resources: drops fields that the schema does not know and fills in its defaults.
+//! Values are validated later, during admission.
 
 use serde_json::{Map, Value};
 
 use super::Structure;
 use crate::schema::{Place, WrongType, kubernetes};
 
-/// Fields that every object has, whatever a schema says of them.
+/// Fields that every object has, regardless of its schema.
 const COMMON: [&str; 3] = ["apiVersion", "kind", "metadata"];
 const PRESERVES: &str = "x-kubernetes-preserve-unknown-fields";
 
 impl Structure {
-    /// Drops the fields of an object that the schema does not know, and returns their paths.
+    /// Drops the fields that the schema does not know, and returns their paths.
     ///
     /// # Errors
-    /// [`WrongType`] if the object's metadata are not what those of any object are.
+    /// [`WrongType`] if `metadata` is not a valid ObjectMeta.
     pub fn prune(&self, object: &mut Value) -> Result<Vec<String>, WrongType> {
         let mut unknown = Vec::new();
         let of = kubernetes("meta.v1.ObjectMeta");
@@ -27,13 +27,13 @@ impl Structure {
         Ok(unknown)
     }
 
-    /// Prunes and completes a stored object, which may be older than the schema.
+    /// Prunes and defaults a stored object, which may be older than the schema.
     pub fn renew(&self, object: &mut Value) {
         prune(&self.schema, object, Place::Root, true, &mut Vec::new());
         self.complete(object);
     }
 
-    /// Fills in the schema's defaults, and drops fields that are null and may not be.
+    /// Fills in the schema's defaults, and drops null fields that are not nullable.
     pub fn complete(&self, object: &mut Value) {
         complete(&self.schema, object, true, &mut 0);
     }
@@ -43,7 +43,7 @@ fn is_set(schema: &Value, mark: &str) -> bool {
     schema.get(mark) == Some(&Value::Bool(true))
 }
 
-/// The schema of a field.
+/// The schema of the field `name`, from `properties` or else `additionalProperties`.
 fn below<'s>(schema: &'s Value, name: &str) -> Option<&'s Value> {
     let own = schema.get("properties").and_then(|all| all.get(name));
     own.or_else(|| {
@@ -138,16 +138,17 @@ fn complete(schema: &Value, value: &mut Value, is_whole: bool, added: &mut usize
     }
 }
 
-/// The default of a field, counted among the bytes that defaults have `added`.
+/// Returns the default of a field, and adds its size in bytes to `added`.
 fn default<'s>(schema: &'s Value, name: &str, added: &mut usize) -> Option<&'s Value> {
-    /// Defaults of defaults multiply. An object with so many bytes is refused for its size, so the rest is left out.
+    /// Nested defaults can grow exponentially. Stop defaulting at this size: the object is rejected as too large
+    /// anyway.
     const ADDED_MAX: usize = 5 << 20;
     let default = schema.get("default").filter(|_| *added < ADDED_MAX)?;
     *added += name.len() + default.to_string().len();
     Some(default)
 }
 
-/// Writes `1.0` as `1`, as Kubernetes does: clients in Go read no integer from the former.
+/// Rewrites `1.0` as `1`, as Kubernetes does. Go clients cannot decode `1.0` as an integer.
 fn whole_numbers(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.values_mut().for_each(whole_numbers),
@@ -164,7 +165,7 @@ fn whole_numbers(value: &mut Value) {
     }
 }
 
-/// Whether a value is null where that is no value.
+/// Whether the value is null although its schema is not nullable.
 fn must_go(schema: &Value, value: &Value) -> bool {
     value.is_null() && !is_set(schema, "nullable")
 }

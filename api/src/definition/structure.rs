@@ -1,4 +1,5 @@
-//! The schema of a custom resource: as it was written, for defaults and checks, and as types, for all that merges.
+//! The schema of a custom resource in two forms: the original JSON for defaulting and validation, and a [`Schema`] for
+//! merging.
 
 use std::collections::HashMap;
 
@@ -7,10 +8,10 @@ use serde_json::Value;
 
 use crate::schema::{Schema, Type, of_openapi};
 
-/// The size of a compiled pattern, in bytes, at most: `[\p{L}\p{N}]{0,256}` must fit.
+/// The size limit of a compiled pattern, in bytes. `[\p{L}\p{N}]{0,256}` must fit.
 const PATTERN_BYTES_MAX: usize = 32 << 20;
 
-/// What objects of a version of a custom kind are made of.
+/// The schema of one version of a custom kind.
 #[derive(Debug)]
 pub struct Structure {
     /// The version's `openAPIV3Schema`.
@@ -20,7 +21,7 @@ pub struct Structure {
 }
 
 impl Structure {
-    /// Reads an `openAPIV3Schema`.
+    /// Parses an `openAPIV3Schema` and compiles its patterns.
     #[must_use]
     pub fn new(schema: Value) -> Self {
         let mut patterns = HashMap::new();
@@ -32,13 +33,14 @@ impl Structure {
         }
     }
 
-    /// The type of the objects.
+    /// The root type of the schema.
     #[must_use]
     pub fn types(&self) -> Type<'_> {
         self.types.at(crate::schema::Id(0))
     }
 
-    /// Whether a text matches a `pattern` of the schema. One that cannot be read was refused with the definition.
+    /// Whether `text` matches a `pattern` of the schema. Invalid patterns match everything: a definition that has one
+    /// is rejected at admission.
     #[must_use]
     pub fn matches(&self, pattern: &str, text: &str) -> bool {
         let pattern = self.patterns.get(pattern);
@@ -46,18 +48,18 @@ impl Structure {
     }
 }
 
-/// Reads a `pattern` of a schema.
+/// Compiles a `pattern` of a schema.
 ///
 /// # Errors
-/// If it is no regular expression, or too large a one.
+/// If it is not a valid regular expression, or is too large.
 pub fn pattern(text: &str) -> Result<Regex, regex::Error> {
     RegexBuilder::new(&from_go(text))
         .size_limit(PATTERN_BYTES_MAX)
         .build()
 }
 
-/// Spells a pattern of Go's `regexp` for the crate `regex`. In Go, classes such as `\w` are ASCII, brackets and
-/// operators within a class are plain characters, and so is a brace that begins no repetition.
+/// Translates a pattern from Go's `regexp` syntax to that of the `regex` crate. In Go, classes such as `\w` are ASCII
+/// only, brackets and set operators inside a class are literal, and so is a brace that does not start a repetition.
 fn from_go(pattern: &str) -> String {
     let (mut out, mut rest, mut in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {

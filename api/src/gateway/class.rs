@@ -1,47 +1,47 @@
-//! Which Ingresses are Skiff's: those of its class, and those without one where its class is the
-//! default or no class exists.
+//! Decides which Ingresses Skiff serves: those of its own class, and those without a class if its class is the default
+//! or no IngressClass exists.
 
 use std::fmt;
 
-/// What an IngressClass names in `spec.controller` to mean Skiff's gateways.
+/// The `spec.controller` of an IngressClass that selects Skiff's gateways.
 pub const CONTROLLER: &str = "skiff.io/gateway";
 
-/// The class that means them even where nobody has made an object of it.
+/// The class name that selects Skiff's gateways even if no such IngressClass exists.
 pub const CLASS: &str = "skiff";
 
-/// The annotation by which classes were named before there was a field.
+/// The legacy annotation that preceded `spec.ingressClassName`.
 pub const OLD_CLASS: &str = "kubernetes.io/ingress.class";
 
-/// The annotation that marks the class of Ingresses that name none.
+/// The annotation that marks an IngressClass as the default.
 pub const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
-/// What of an IngressClass decides whose Ingresses are.
+/// The fields of an IngressClass that decide which controller serves an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Class<'a> {
-    /// Its name.
+    /// `metadata.name`.
     pub name: &'a str,
     /// `spec.controller`.
     pub controller: &'a str,
     /// Whether it is marked as the default.
     pub is_default: bool,
-    /// When it was created, as it is written: the newest of several defaults counts.
+    /// `metadata.creationTimestamp`, unparsed. If several classes are marked as default, the newest wins.
     pub created: &'a str,
 }
 
 /// Why Skiff's gateways do not serve an Ingress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elsewhere<'a> {
-    /// It names the class of another controller.
+    /// The Ingress names the class of another controller.
     Class(&'a Class<'a>),
-    /// It names a class that does not exist.
+    /// The Ingress names a class that does not exist.
     Unknown(&'a str),
-    /// It names no class, and the default one is another controller's.
+    /// The Ingress names no class, and the default class belongs to another controller.
     Default(&'a Class<'a>),
-    /// It names no class, and there are classes of which none is the default.
+    /// The Ingress names no class, and none of the existing classes is the default.
     NoDefault,
 }
 
-/// A sentence without its end, with the way out.
+/// Formats the reason and the fix, without a final period.
 impl fmt::Display for Elsewhere<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -65,13 +65,13 @@ impl fmt::Display for Elsewhere<'_> {
         }
         write!(
             f,
-            "; Skiff serves those with spec.ingressClassName {CLASS:?}"
+            "; Skiff serves Ingresses with spec.ingressClassName {CLASS:?}"
         )
     }
 }
 
-/// Why an Ingress is not Skiff's that names this class, or none, by its field or else by the
-/// annotation; `None` if it is Skiff's.
+/// Returns why Skiff does not serve an Ingress, or `None` if it does. `named` is the class from the Ingress's field, or
+/// else from the legacy annotation.
 #[must_use]
 pub fn elsewhere<'a>(named: Option<&'a str>, classes: &'a [Class<'a>]) -> Option<Elsewhere<'a>> {
     let is_other = |class: &&Class<'_>| class.controller != CONTROLLER;
@@ -88,8 +88,8 @@ pub fn elsewhere<'a>(named: Option<&'a str>, classes: &'a [Class<'a>]) -> Option
     }
 }
 
-/// The class of an Ingress that names none: the newest one that is marked, and of those that are as
-/// new the first by name. As Kubernetes' `DefaultIngressClass` admission has it.
+/// The default IngressClass: the newest one marked as default, with ties broken by name. This matches Kubernetes'
+/// `DefaultIngressClass` admission plugin.
 #[must_use]
 pub fn default_class<'a>(classes: &'a [Class<'a>]) -> Option<&'a Class<'a>> {
     let marked = classes.iter().filter(|class| class.is_default);

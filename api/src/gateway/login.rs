@@ -1,16 +1,17 @@
-//! Which Secret holds the passwords that an Ingress asks for. Gateways read it, and the servers let them.
+//! Finds the Secret that holds an Ingress's basic-auth passwords. Gateways use this to read the Secret, and servers to
+//! authorize the read.
 
-/// The annotations that name it: Skiff's own one, and that of ingress-nginx.
+/// The annotations that name the Secret: Skiff's own and that of ingress-nginx.
 const NAMED_BY: [&str; 2] = [
     "gateway.skiff.io/auth-secret",
     "nginx.ingress.kubernetes.io/auth-secret",
 ];
 
-/// The field of the Secret with a file as `htpasswd` writes it.
+/// The key of the Secret that holds the `htpasswd` file.
 pub const PASSWORDS: &str = "auth";
 
-/// The Secret that an Ingress with these annotations names, in its own namespace. `NAMESPACE/NAME` is
-/// good for the own namespace only: nobody lends out the passwords of others.
+/// The name of the password Secret in an Ingress's annotations. `NAMESPACE/NAME` is accepted only for the Ingress's own
+/// namespace, so that it cannot use the passwords of another namespace.
 pub fn login_secret<'a>(
     namespace: &str,
     annotation: impl Fn(&str) -> Option<&'a str>,

@@ -1,4 +1,4 @@
-//! Reading templates and paths.
+//! The parser for JSONPath templates and paths.
 
 use serde_json::Value;
 
@@ -9,7 +9,7 @@ pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
         text: text.to_owned(),
         why: why.to_owned(),
     };
-    // The innermost open list of parts is the last; each but the first belongs to a range.
+    // A stack of unfinished part lists: the template itself, then one for each open `{range}`.
     let mut open: Vec<(Path, Vec<Part>)> = vec![(Path::default(), Vec::new())];
     let bare = !text.contains('{');
     let mut rest = text;
@@ -30,7 +30,7 @@ pub(super) fn template(text: &str) -> Result<Vec<Part>, PathError> {
         let inner = if bare {
             std::mem::take(&mut rest)
         } else {
-            let end = closing(rest).ok_or_else(|| refuse("a brace is not closed"))?;
+            let end = closing(rest).ok_or_else(|| refuse("unclosed brace"))?;
             let inner = rest.get(1..end).unwrap_or_default();
             rest = rest.get(end + 1..).unwrap_or_default();
             inner
@@ -71,7 +71,7 @@ fn push(open: &mut [(Path, Vec<Part>)], part: Part) {
     }
 }
 
-/// Where the brace that opens a text is closed; braces in quotes do not count.
+/// The offset of the brace that closes the one at the start of `text`. Quoted braces are ignored.
 fn closing(text: &str) -> Option<usize> {
     let mut quote = None;
     let mut escaped = false;
@@ -89,9 +89,9 @@ fn closing(text: &str) -> Option<usize> {
     None
 }
 
-/// `"\n"` or `'text'`.
+/// Parses a string literal in single or double quotes, with backslash escapes.
 fn literal(text: &str) -> Result<String, String> {
-    let wrong = || format!("{text} is not a text in quotes");
+    let wrong = || format!("{text} is not a quoted string");
     let inner = text
         .strip_prefix('"')
         .and_then(|t| t.strip_suffix('"'))
@@ -111,19 +111,19 @@ fn literal(text: &str) -> Result<String, String> {
     Ok(out)
 }
 
-/// `.a.b[0]['c']`, perhaps behind `$` or `@`.
+/// Parses a path such as `.a.b[0]['c']`, with an optional leading `$` or `@`.
 fn path(text: &str) -> Result<Path, String> {
     let mut steps = Vec::new();
     let mut rest = text.strip_prefix(['$', '@']).unwrap_or(text);
     if !rest.is_empty() && !rest.starts_with(['.', '[']) {
-        return Err(format!("{text:?} is not a path; it begins with a dot"));
+        return Err(format!("invalid path {text:?}: must begin with a dot"));
     }
     while !rest.is_empty() {
         if rest.starts_with("..") {
             return Err("recursive descent (..) is not supported".to_owned());
         }
         if let Some(after) = rest.strip_prefix('[') {
-            let end = bracket(after).ok_or("a bracket is not closed")?;
+            let end = bracket(after).ok_or("unclosed bracket")?;
             let inner = after.get(..end).unwrap_or_default();
             steps.push(bracketed(inner.trim())?);
             rest = after.get(end + 1..).unwrap_or_default();
@@ -131,12 +131,12 @@ fn path(text: &str) -> Result<Path, String> {
         }
         let after = rest
             .strip_prefix('.')
-            .ok_or_else(|| format!("{rest:?} is not understood"))?;
+            .ok_or_else(|| format!("unexpected {rest:?}"))?;
         let (name, next) = field(after);
         match name.as_str() {
             "" if next.is_empty() && steps.is_empty() => {}
             "" if next.starts_with('[') => {}
-            "" => return Err("a field has no name".to_owned()),
+            "" => return Err("empty field name".to_owned()),
             "*" => steps.push(Step::All),
             _ => steps.push(Step::Field(name)),
         }
@@ -145,7 +145,7 @@ fn path(text: &str) -> Result<Path, String> {
     Ok(Path(steps))
 }
 
-/// A field's name, where `\.` is a dot in it, and what follows.
+/// Splits off a field name and returns it with the remaining text. `\.` is a literal dot.
 fn field(text: &str) -> (String, &str) {
     let mut name = String::new();
     let mut escaped = false;
@@ -163,7 +163,7 @@ fn field(text: &str) -> (String, &str) {
     (name, "")
 }
 
-/// Where a bracket is closed; those in quotes or in a filter do not count.
+/// The offset of the closing bracket. Quoted and nested brackets are skipped.
 fn bracket(text: &str) -> Option<usize> {
     let mut quote = None;
     let mut depth = 0usize;
@@ -215,7 +215,7 @@ fn bracketed(inner: &str) -> Result<Step, String> {
     Err(format!("[{inner}] is not supported"))
 }
 
-/// `@.type=="Ready"`, or `@.type`: that it is there.
+/// Parses a filter: a comparison such as `@.type=="Ready"`, or an existence test such as `@.type`.
 fn filter(condition: &str) -> Result<Step, String> {
     let (at, equal) = match (condition.find("=="), condition.find("!=")) {
         (Some(at), None) => (at, true),
@@ -223,14 +223,14 @@ fn filter(condition: &str) -> Result<Step, String> {
         (None, None) if !condition.contains(['<', '>', '&', '|', '=', '(']) => {
             return path(condition).map(Step::Has);
         }
-        _ => return Err("filters know only == and !=".to_owned()),
+        _ => return Err("filters support only == and !=".to_owned()),
     };
     let left = condition.get(..at).unwrap_or_default().trim();
     let right = condition.get(at + 2..).unwrap_or_default().trim();
     let value = if right.starts_with(['"', '\'']) {
         Value::String(literal(right)?)
     } else {
-        serde_json::from_str(right).map_err(|_| format!("{right:?} is not a value"))?
+        serde_json::from_str(right).map_err(|_| format!("invalid value {right:?} in filter"))?
     };
     Ok(Step::Where {
         path: path(left)?,

@@ -1,18 +1,19 @@
-//! Kinds that are in no table, since users define them. Each is there from when it is first named until the end of
-//! the process. Servers tell them apart by the words that never change; clients add what discovery tells.
+//! The process-wide registry of custom kinds. A kind is registered on first use and stays until the process exits.
+//! Servers identify it by its immutable fields (group, plural, name and scope); clients add the details from API
+//! discovery.
 
 use std::sync::{PoisonError, RwLock};
 
 use super::{Kind, KindInfo, Scope, Subresource, TABLE};
 
-/// The format of the servers' log that custom kinds came with.
+/// The log format version that introduced custom kinds.
 const SINCE: u16 = 6;
 
-/// In the order of their numbers, which go on where the table ends. They are never freed: there are as many as
-/// different kinds were defined.
+/// The registered custom kinds, in index order; their indexes start after the built-in table. Entries are never freed,
+/// so there is one for each distinct kind seen by this process.
 static KINDS: RwLock<Vec<&'static KindInfo>> = RwLock::new(Vec::new());
 
-/// The words of a custom kind. The fields are those of [`KindInfo`].
+/// The description of a custom kind to register. The fields match those of [`KindInfo`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "see KindInfo")]
 pub struct CustomKind<'a> {
@@ -29,7 +30,7 @@ pub struct CustomKind<'a> {
 }
 
 impl<'a> CustomKind<'a> {
-    /// The kind as servers know it.
+    /// A description with only the fields by which servers identify a kind.
     #[must_use]
     pub const fn new(group: &'a str, plural: &'a str, name: &'a str, scope: Scope) -> Self {
         Self {
@@ -76,8 +77,8 @@ fn kept_all(texts: &[&str]) -> &'static [&'static str] {
 }
 
 impl Kind {
-    /// The custom kind of these words: the same one for the same words. `None` if there are more than numbers for
-    /// them, some 65,000.
+    /// Returns the custom kind with this description, registering it if it is new. Returns `None` once the 16-bit index
+    /// space (about 65,000 kinds) is exhausted.
     #[must_use]
     pub fn custom(words: &CustomKind<'_>) -> Option<Self> {
         let known = |kinds: &[&'static KindInfo]| {
@@ -98,13 +99,13 @@ impl Kind {
         Some(kind)
     }
 
-    /// Whether users have defined the kind.
+    /// Whether this is a custom kind rather than a built-in one.
     #[must_use]
     pub fn is_custom(self) -> bool {
         usize::from(self.0) >= TABLE.len()
     }
 
-    /// How stored commands and objects name the kind: `Pod`, `example.com/widgets/Widget/Namespaced`.
+    /// The name of the kind in stored commands and objects: `Pod`, `example.com/widgets/Widget/Namespaced`.
     #[must_use]
     pub fn stored_name(self) -> String {
         let info = self.info();
@@ -115,7 +116,7 @@ impl Kind {
         format!("{}/{}/{}/{scope}", info.group, info.plural, info.name)
     }
 
-    /// Finds the kind of a [`Kind::stored_name`].
+    /// The inverse of [`Kind::stored_name`]. Registers a custom kind if necessary.
     #[must_use]
     pub fn by_stored_name(name: &str) -> Option<Self> {
         if !name.contains('/') {
@@ -132,20 +133,20 @@ impl Kind {
     }
 }
 
-/// What is known of a custom kind.
+/// The metadata of a custom kind.
 #[expect(
     clippy::expect_used,
-    reason = "a kind gets its number when its words are kept"
+    reason = "a custom kind gets its index only when it is registered"
 )]
 pub(super) fn info(kind: Kind) -> &'static KindInfo {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let place = usize::from(kind.0).checked_sub(TABLE.len());
     place
         .and_then(|place| kinds.get(place).copied())
-        .expect("a custom kind has words")
+        .expect("every custom kind is registered")
 }
 
-/// The discovered kinds of a category, each in the version that was discovered first.
+/// The discovered kinds in a category, each in the version that was discovered first.
 pub(super) fn in_category(category: &str) -> Vec<Kind> {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let mut seen = std::collections::BTreeSet::new();
@@ -155,7 +156,7 @@ pub(super) fn in_category(category: &str) -> Vec<Kind> {
     found.map(|info| info.kind).collect()
 }
 
-/// Finds a kind that this process knows by discovery, as clients do.
+/// Finds a custom kind that was registered through API discovery, which only clients use.
 pub(super) fn discovered(is_it: impl Fn(&KindInfo) -> bool) -> Option<Kind> {
     let kinds = KINDS.read().unwrap_or_else(PoisonError::into_inner);
     let mut discovered = kinds.iter().filter(|info| !info.version.is_empty());

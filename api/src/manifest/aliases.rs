@@ -1,16 +1,17 @@
-//! Refuses YAML whose aliases would make far more of it than its text is. The parser counts aliases, not their size.
+//! Rejects YAML alias bombs: documents that grow too much when their aliases are expanded. The parser itself limits
+//! only the number of aliases, not their size.
 
 use std::fmt;
 
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Bytes that aliases may add to a document: as many as a request may have.
+/// The number of bytes that alias expansion may add to a document; the same as the request body limit.
 const GROWTH_MAX: usize = 3 << 20;
 
-/// Walks over a document with its aliases expanded, and keeps nothing of it.
+/// Measures a document with its aliases expanded, without building it in memory.
 ///
 /// # Errors
-/// If it has aliases and grows too much by them, or cannot be read.
+/// If the document has aliases and either grows too much or cannot be parsed.
 pub fn check_aliases(text: &[u8]) -> Result<(), serde_yaml::Error> {
     if !text.contains(&b'&') || !text.contains(&b'*') {
         return Ok(());
@@ -18,11 +19,11 @@ pub fn check_aliases(text: &[u8]) -> Result<(), serde_yaml::Error> {
     Budget(text.len() + GROWTH_MAX).deserialize(serde_yaml::Deserializer::from_slice(text))
 }
 
-/// The bytes that are left.
+/// The remaining size budget, in bytes.
 struct Budget(usize);
 
 impl Budget {
-    /// Counts a value with a text of this length, and its punctuation.
+    /// Charges the budget for a value of `bytes` bytes plus its punctuation.
     fn spend<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
         let left = self.0.checked_sub(bytes + 2);
         self.0 = left.ok_or_else(|| E::custom("document contains excessive aliasing"))?;

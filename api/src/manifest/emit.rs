@@ -1,12 +1,12 @@
-//! Values → YAML in the form that kubectl prints: block style, lists level with their key.
-//! Quotes every text that some YAML reader, of version 1.1 or 1.2, would take for something else.
+//! Writes values as YAML in kubectl's style: block style, with lists at the same indentation as their key. Quotes every
+//! string that a YAML 1.1 or 1.2 parser could read as another type.
 
 use serde_json::{Map, Value};
 
-/// Words that YAML 1.1 or 1.2 reads as a boolean or null, in any case.
+/// Strings that YAML 1.1 or 1.2 reads as a boolean or null. Compared case-insensitively.
 const WORDS: [&str; 9] = ["y", "n", "yes", "no", "on", "off", "true", "false", "null"];
 
-/// Where a value goes: on lines of its own, or behind its key or dash.
+/// The layout of a value: a block on its own lines, or inline after its key or dash.
 enum Shape<'a> {
     Map(&'a Map<String, Value>),
     List(&'a [Value]),
@@ -23,13 +23,13 @@ impl<'a> Shape<'a> {
     }
 }
 
-/// Writes a value as a YAML document, ending in a line end.
+/// Formats a value as a YAML document with a trailing newline.
 #[must_use]
 pub fn to_yaml(value: &Value) -> String {
     to_yaml_with(value, &[])
 }
 
-/// As [`to_yaml`], with some keys before all others in their mapping, in their order.
+/// Like [`to_yaml`], but in each mapping the keys listed in `first` come first, in that order.
 #[must_use]
 pub fn to_yaml_with(value: &Value, first: &[&str]) -> String {
     let mut out = String::new();
@@ -37,7 +37,7 @@ pub fn to_yaml_with(value: &Value, first: &[&str]) -> String {
         Shape::Map(map) => write_map(map, first, 0, &mut out),
         Shape::List(items) => write_list(items, first, 0, &mut out),
         Shape::Inline(value) => {
-            // Indented, since a line of a text may look like a mark between documents.
+            // Indent block strings, because an unindented line could look like a document separator.
             write_scalar(value, 2, &mut out);
             out.push('\n');
         }
@@ -96,7 +96,7 @@ fn pad(indent: usize, out: &mut String) {
     out.extend(std::iter::repeat_n(' ', indent));
 }
 
-/// Writes what fits behind a key or a dash; `indent` is that of the lines of a block text.
+/// Writes an inline value after a key or a dash. `indent` applies to the lines of a block string.
 fn write_scalar(value: &Value, indent: usize, out: &mut String) {
     match value {
         Value::String(text) if is_block(text) => write_block(text, indent, out),
@@ -107,13 +107,13 @@ fn write_scalar(value: &Value, indent: usize, out: &mut String) {
     }
 }
 
-/// Whether a text is best shown as lines: it has line ends, and nothing that needs an escape.
+/// Whether to write a string as a block scalar: it has newlines and needs no escapes.
 fn is_block(text: &str) -> bool {
     let printable = |c: char| c == '\n' || !(c.is_control() || is_odd_space(c));
     text.contains('\n') && text.chars().all(printable) && !text.starts_with([' ', '\n'])
 }
 
-/// Line ends and marks to some reader, if not to us.
+/// Characters that some YAML parsers treat as line breaks or byte order marks, or reject.
 fn is_odd_space(c: char) -> bool {
     matches!(
         c,
@@ -147,7 +147,7 @@ fn write_text(text: &str, out: &mut String) {
     }
 }
 
-/// A JSON text is a YAML text in double quotes, but for a few characters that YAML wants escaped.
+/// Quotes a string. A JSON string is valid double-quoted YAML, except that YAML needs a few more characters escaped.
 fn quoted(text: &str) -> String {
     let json = Value::String(text.to_owned()).to_string();
     let mut out = String::with_capacity(json.len());
@@ -161,7 +161,7 @@ fn quoted(text: &str) -> String {
     out
 }
 
-/// Whether every YAML reader takes the bare text for itself.
+/// Whether every YAML parser reads the string unchanged when it is not quoted.
 fn is_plain(text: &str) -> bool {
     let mut chars = text.chars();
     let Some(first) = chars.next() else {
@@ -185,7 +185,7 @@ fn is_plain(text: &str) -> bool {
         && !is_number_like(text)
 }
 
-/// Numbers, and what YAML 1.1 takes for one: hex, octal, `1_000`, `12:30:45`, dates.
+/// Whether the string looks like a number, including YAML 1.1 forms: hex, octal, `1_000`, `12:30:45` and dates.
 fn is_number_like(text: &str) -> bool {
     let unsigned = text.trim_start_matches(['+', '-']);
     let digits = unsigned.replace('_', "");

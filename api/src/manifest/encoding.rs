@@ -1,7 +1,6 @@
-//! Bytes of files → text. Most files are UTF-8; `>` in PowerShell writes UTF-16.
+//! Decodes file contents to text. Most files are UTF-8, but PowerShell's `>` writes UTF-16.
 
-/// Decodes a text by the mark with which it begins; one without a mark is UTF-8. `None` if it is no
-/// text.
+/// Decodes UTF-16 if there is a UTF-16 byte order mark, and UTF-8 otherwise. Returns `None` for invalid text.
 #[must_use]
 pub fn to_text(bytes: Vec<u8>) -> Option<String> {
     match bytes.as_slice() {

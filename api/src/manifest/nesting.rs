@@ -1,37 +1,37 @@
-//! Refuses YAML that would keep the parser busy for minutes: its work grows with the square of how
-//! deeply `[` and `{` are nested, and with the square of the number of directives.
+//! Rejects YAML that would take minutes to parse. Parse time is quadratic in the nesting depth of `[` and `{`, and in
+//! the number of directives.
 //!
-//! Brackets in texts and comments do not count, so this follows the parser's own scanner (libyaml's)
-//! from token to token, as far as it matters where a token begins. Where that one stops with an error,
-//! this one goes on: whatever it finds there, the text is refused.
+//! Brackets in strings and comments must not be counted, so this module mirrors libyaml's scanner closely enough to
+//! find where each token begins. Where libyaml would stop with an error, this scanner continues. That is harmless,
+//! because such a text is rejected either way.
 
-/// The parser gives up at this depth too, but only after it has gone through all of the text.
+/// The parser has the same depth limit, but enforces it only after scanning the whole text.
 const DEPTH_MAX: usize = 128;
-/// `%YAML` and `%TAG` lines; manifests have none.
+/// The limit on `%YAML` and `%TAG` lines. Real manifests have none.
 const DIRECTIVES_MAX: usize = 16;
 
-/// Why a YAML text is not even parsed.
+/// Why a YAML text is rejected before parsing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Costly {
-    /// Too many brackets are open.
+    /// Brackets are nested too deeply.
     #[error("line {line}: '[' and '{{' are nested more than {DEPTH_MAX} deep")]
     Nested {
-        /// In which line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
     /// Too many directives.
     #[error("line {line}: there are more than {DIRECTIVES_MAX} directives")]
     Directives {
-        /// In which line, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
 
-/// Looks through a text before it is parsed. Takes some milliseconds for a megabyte, and next to
-/// nothing for a text with few brackets.
+/// Checks that a YAML text is cheap enough to parse. Takes a few milliseconds per megabyte, and almost no time if the
+/// text has few brackets.
 ///
 /// # Errors
-/// [`Costly`] if parsing could take long.
+/// [`Costly`] if parsing could be slow.
 pub fn check_cost(text: &[u8]) -> Result<(), Costly> {
     let counts = |byte: &&u8| matches!(**byte, b'[' | b'{' | b'%');
     if text.iter().filter(counts).count() <= DIRECTIVES_MAX {
@@ -50,7 +50,7 @@ pub fn check_cost(text: &[u8]) -> Result<(), Costly> {
     Ok(())
 }
 
-/// Where a text that may turn out to be a key begins.
+/// The start of a token that may turn out to be a mapping key.
 #[derive(Clone, Copy)]
 struct Key {
     line: usize,
@@ -58,22 +58,22 @@ struct Key {
     index: usize,
 }
 
-/// A key and its colon are at most this far apart, in characters.
+/// The maximum distance from the start of a key to its colon, in characters.
 const KEY_MAX: usize = 1024;
 
 struct Scanner<'a> {
     text: &'a [u8],
     at: usize,
-    /// Characters so far.
+    /// The number of characters consumed.
     index: usize,
     line: usize,
     column: usize,
-    /// Brackets that are open.
+    /// The number of open brackets.
     depth: usize,
     directives: usize,
-    /// Columns of the block collections that are open, the innermost last.
+    /// The columns of the open block collections, innermost last.
     indents: Vec<usize>,
-    /// Outside of brackets: whether a key may begin here, and the last thing that may be one.
+    /// Outside brackets only: whether a key may begin here. `key` is the most recent candidate key.
     key_may_begin: bool,
     key: Option<Key>,
 }
@@ -94,7 +94,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Passes one token; false at the end.
+    /// Consumes one token. Returns false at the end of the text.
     fn token(&mut self) -> bool {
         self.pass_space();
         self.close_blocks(self.column);
@@ -149,7 +149,7 @@ impl<'a> Scanner<'a> {
         true
     }
 
-    /// A character that structures, behind which a key may begin or not.
+    /// Consumes an indicator character such as `-` or `,`, and records whether a key may follow it.
     fn indicator(&mut self, key_may_begin: bool) {
         if self.depth == 0 {
             self.key = None;
@@ -165,7 +165,7 @@ impl<'a> Scanner<'a> {
         self.indicator(self.depth == 0 && key.is_none());
     }
 
-    /// An anchor, an alias or a tag: its first character and those that belong to it.
+    /// Consumes an anchor, alias or tag: its first character, then all for which `belongs` is true.
     fn property(&mut self, belongs: impl Fn(u8) -> bool) {
         self.save_key();
         self.key_may_begin = false;
@@ -178,7 +178,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A text behind `|` or `>`: all lines that are indented further.
+    /// Consumes a block scalar: the `|` or `>` header and all lines that are indented further.
     fn block_text(&mut self) {
         self.indicator(true);
         let mut given = 0;
@@ -242,12 +242,12 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A text without quotes: it goes on in the next line if that is indented further.
+    /// Consumes an unquoted scalar, which continues on the next line if that line is indented further.
     fn plain(&mut self) {
         self.save_key();
         self.key_may_begin = false;
         let indent = self.indents.last().map_or(0, |column| column + 1);
-        // Whatever this character is, it is passed.
+        // Always consume the first character, so that the scanner makes progress.
         self.pass(1);
         loop {
             while !self.is_blank_or_end(0) {
@@ -306,7 +306,7 @@ impl<'a> Scanner<'a> {
         self.column == 0 && matches!(mark, Some(b"---" | b"...")) && self.is_blank_or_end(3)
     }
 
-    /// Passes what is between tokens: spaces, line breaks and comments.
+    /// Skips the spaces, line breaks and comments between tokens.
     fn pass_space(&mut self) {
         loop {
             if self.column == 0 && self.text.get(self.at..self.at + 3) == Some(b"\xEF\xBB\xBF") {
@@ -328,7 +328,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Passes spaces, tabs and line breaks; whether there were any.
+    /// Skips spaces, tabs and line breaks. Returns whether there were any.
     fn pass_blanks(&mut self) -> bool {
         let begun = self.at;
         while matches!(self.byte(0), b' ' | b'\t') || self.width_of_break(0) > 0 {
@@ -339,7 +339,7 @@ impl<'a> Scanner<'a> {
         self.at > begun
     }
 
-    /// Passes the rest of a line, but not its end.
+    /// Skips the rest of the line, up to but excluding the line break.
     fn pass_line(&mut self) {
         while self.byte(0) != 0 && self.width_of_break(0) == 0 {
             self.pass(1);
@@ -357,7 +357,7 @@ impl<'a> Scanner<'a> {
         width > 0
     }
 
-    /// Passes so many characters.
+    /// Skips the given number of UTF-8 characters.
     fn pass(&mut self, characters: usize) {
         for _ in 0..characters {
             self.at += 1;
@@ -373,7 +373,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The byte at an offset; 0 behind the end, as in the parser.
+    /// The byte at `offset` from the current position; 0 past the end, as in libyaml.
     fn byte(&self, offset: usize) -> u8 {
         self.text.get(self.at + offset).copied().unwrap_or(0)
     }
@@ -382,7 +382,7 @@ impl<'a> Scanner<'a> {
         matches!(self.byte(offset), b' ' | b'\t' | 0) || self.width_of_break(offset) > 0
     }
 
-    /// How many bytes the line break at an offset has; 0 if there is none.
+    /// The length in bytes of the line break at `offset`; 0 if there is none.
     fn width_of_break(&self, offset: usize) -> usize {
         match (
             self.byte(offset),

@@ -1,4 +1,4 @@
-//! Texts → documents: cutting at `---`, parsing, flattening of lists, places.
+//! Parses manifest text into documents: splits at `---`, flattens `List` objects and records source locations.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use super::strict::Strict;
 use super::{Costly, Document, ManifestError, Place, check_cost, scalars};
 use crate::schema::Type;
 
-/// Reads all objects of a manifest, in order; those in a `List` one by one. `file` is for messages,
-/// and its ending `.json` says that the text is JSON.
+/// Parses the objects of a manifest, in order. A `List` is flattened. `file` names the source in errors.
+/// If it ends in `.json`, the text is parsed as JSON.
 ///
 /// # Errors
-/// [`ManifestError`] for the first thing that is wrong, with its place.
+/// [`ManifestError`] for the first problem, with its location.
 ///
 /// ```
 /// let text = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n";
@@ -34,10 +34,10 @@ pub fn parse(file: &str, text: &str) -> Result<Vec<Document>, ManifestError> {
     Ok(documents)
 }
 
-/// Reads a text that holds one value, which need be no object: null if it holds none.
+/// Parses a text that holds a single value of any type. An empty text gives null.
 ///
 /// # Errors
-/// [`ManifestError::Syntax`] for what is no YAML or JSON, and for a second document.
+/// [`ManifestError::Syntax`] if the text is not valid YAML or JSON, or has a second document.
 pub fn parse_value(file: &str, text: &str) -> Result<Value, ManifestError> {
     let file: Arc<str> = file.into();
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
@@ -51,17 +51,17 @@ pub fn parse_value(file: &str, text: &str) -> Result<Value, ManifestError> {
                 line,
                 column: None,
             },
-            message: "a second document begins here, and one is expected".to_owned(),
+            message: "expected a single document, but a second one begins here".to_owned(),
         }),
     }
 }
 
-/// The values in a text, each with the line where it begins.
+/// Parses the values in a text, each with its starting line.
 fn values(file: &Arc<str>, text: &str) -> Result<Vec<(usize, Value)>, ManifestError> {
     if file.ends_with(".json") {
         return json_values(file, text);
     }
-    // JSON by another name; YAML would read most of it, but not tabs.
+    // Try JSON first even without a `.json` name: the YAML parser rejects JSON that is indented with tabs.
     if text.trim_start().starts_with('{')
         && let Ok(values) = json_values(file, text)
     {
@@ -135,7 +135,7 @@ fn yaml_value(file: &Arc<str>, part: &Part) -> Result<Value, ManifestError> {
         })
 }
 
-/// Turns the line numbers of a document within a message into those of the whole text.
+/// Adds `skipped` to the line numbers in a parser message, which makes them relative to the whole file.
 fn shift_lines(message: &str, skipped: usize) -> String {
     const WORD: &str = " at line ";
     let mut pieces = message.split(WORD);
@@ -155,23 +155,23 @@ fn shift_lines(message: &str, skipped: usize) -> String {
     shifted
 }
 
-/// One YAML document of a text.
+/// One YAML document of a multi-document text.
 struct Part {
     text: String,
-    /// Lines of the whole text before it.
+    /// The number of lines before this document.
     skipped: usize,
 }
 
 impl Part {
-    /// The line of the whole text where its content begins.
+    /// The line in the whole text at which the document's content begins.
     fn first_line(&self) -> usize {
         let blank = |line: &&str| line.trim().is_empty() || line.trim_start().starts_with('#');
         self.skipped + 1 + self.text.lines().take_while(blank).count()
     }
 }
 
-/// Cuts a text into its YAML documents. A marker at the start of a line is one wherever it stands,
-/// even in a block scalar, so that no parser is needed.
+/// Splits a text into YAML documents. A marker at the start of a line always ends a document, even inside a block
+/// scalar, so no parser is needed.
 struct Parts<'a> {
     lines: std::iter::Peekable<std::iter::Enumerate<std::str::Lines<'a>>>,
 }
@@ -191,7 +191,7 @@ impl Iterator for Parts<'_> {
         let (skipped, first) = self.lines.next()?;
         let mut text = String::new();
         match marker(first) {
-            // The marker is blanked out, not cut off: columns stay what they are.
+            // Replace the marker with spaces to keep the column numbers correct.
             Some(rest) => text.push_str(&format!("   {rest}")),
             None => text.push_str(first),
         }
@@ -204,7 +204,7 @@ impl Iterator for Parts<'_> {
     }
 }
 
-/// What follows a document marker in its line.
+/// If the line starts with a document marker (`---` or `...`), returns the rest of the line.
 fn marker(line: &str) -> Option<&str> {
     let rest = line
         .strip_prefix("---")

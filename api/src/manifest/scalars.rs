@@ -1,13 +1,13 @@
-//! Scalars as YAML 1.1 reads them, and with it kubectl: `0400` is a number, `yes` is true. That counts only where
-//! a field can't hold a text, so that a variable's value `yes` or `0400` stays what it looks like.
+//! Accepts YAML 1.1 scalars as kubectl does: `0400` is a number and `yes` is true. This applies only to fields that
+//! cannot hold a string, so an environment variable set to `yes` or `0400` keeps that text.
 
 use serde_json::Value;
 
 use crate::kind::Kind;
 use crate::schema::{Node, Type};
 
-/// Replaces the texts in a value that its type wants to be something else. A value of an unknown type may
-/// say itself what it is, as documents and the items of a `List` do.
+/// Converts strings to booleans or integers where the schema requires them. If the type is unknown, it is taken from
+/// the value's `apiVersion` and `kind`, as for documents and `List` items.
 pub(super) fn settle(of: Type<'_>, value: &mut Value) {
     let own = matches!(of.node(), Node::Any).then(|| own_type(value));
     let of = own.flatten().unwrap_or(of);
@@ -50,7 +50,7 @@ fn read(node: &Node, text: &str) -> Option<Value> {
     }
 }
 
-/// The words for truth values that YAML 1.2 has given up.
+/// Parses the YAML 1.1 booleans that YAML 1.2 dropped.
 fn truth(text: &str) -> Option<bool> {
     match text {
         "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(true),
@@ -59,7 +59,8 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// Numbers with underscores or a leading zero. Others are none in quotes only, and stay texts.
+/// Parses integers with underscores or a leading zero. Any other number can only be a string because it was quoted, so
+/// it stays a string.
 fn whole_number(text: &str) -> Option<i64> {
     let plain = text.replace('_', "");
     let sign = if plain.starts_with('-') { "-" } else { "" };
@@ -75,7 +76,7 @@ fn whole_number(text: &str) -> Option<i64> {
         _ => (10, digits),
     };
     let number = i64::from_str_radix(&format!("{sign}{rest}"), radix);
-    // A leading zero before an 8 or a 9 means nothing.
+    // With an 8 or a 9 the number cannot be octal, so read it as decimal.
     number.or_else(|_| format!("{sign}{digits}").parse()).ok()
 }
 

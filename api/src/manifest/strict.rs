@@ -1,4 +1,4 @@
-//! JSON values out of any serde format, refusing mappings that hold a key twice.
+//! Deserializes JSON values from any serde format, rejecting mappings with duplicate keys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -6,10 +6,10 @@ use std::fmt;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 
-/// The key under which YAML merges other mappings into one.
+/// YAML's merge key.
 const MERGE: &str = "<<";
 
-/// A value without repeated keys.
+/// A value whose deserialization rejects duplicate keys.
 pub(super) struct Strict(pub(super) Value);
 
 impl<'de> Deserialize<'de> for Strict {
@@ -87,8 +87,8 @@ impl<'de> Visitor<'de> for AnyValue {
     }
 }
 
-/// Adds what `<<` names: one mapping or a list of them, where the earlier wins; what stands in
-/// the mapping itself wins over all.
+/// Applies the merge key `<<`, whose value is a mapping or a list of mappings. The map's own keys take precedence, then
+/// earlier mappings over later ones.
 fn merge(map: &mut Map<String, Value>) -> Result<(), &'static str> {
     let sources = match map.remove(MERGE) {
         None => return Ok(()),
@@ -97,7 +97,7 @@ fn merge(map: &mut Map<String, Value>) -> Result<(), &'static str> {
     };
     for source in sources {
         let Value::Object(source) = source else {
-            return Err("<< must name a mapping");
+            return Err("the value of << must be a mapping or a list of mappings");
         };
         for (key, value) in source {
             map.entry(key).or_insert(value);
@@ -106,15 +106,13 @@ fn merge(map: &mut Map<String, Value>) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// A key that is not among those seen. Failing here lets the parser report the key's own place.
+/// Deserializes a key and rejects it if it is a duplicate. Failing here lets the parser report the key's location.
 struct NewKey<'a>(&'a BTreeSet<String>);
 
 impl NewKey<'_> {
     fn check<E: Error>(&self, key: String) -> Result<String, E> {
         if self.0.contains(&key) {
-            return Err(E::custom(format!(
-                "key {key:?} stands twice in one mapping"
-            )));
+            return Err(E::custom(format!("duplicate key {key:?} in mapping")));
         }
         Ok(key)
     }
@@ -132,7 +130,7 @@ impl Visitor<'_> for NewKey<'_> {
     type Value = String;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text as the key of a mapping")
+        f.write_str("a string as the mapping key")
     }
 
     fn visit_str<E: Error>(self, key: &str) -> Result<String, E> {

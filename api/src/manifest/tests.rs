@@ -105,7 +105,7 @@ fn what_is_wrong_is_named_with_its_place() {
         (
             "a key twice",
             "apiVersion: v1\nkind: Pod\nspec:\n  image: a\n  image: b\n",
-            "a.yaml:5:3: spec: key \"image\" stands twice in one mapping",
+            "a.yaml:5:3: spec: duplicate key \"image\" in mapping",
         ),
         (
             "no apiVersion",
@@ -140,7 +140,7 @@ fn what_is_wrong_is_named_with_its_place() {
     let twice = "{\"apiVersion\": \"v1\",\n \"kind\": \"Pod\", \"kind\": \"Pod\"}";
     assert_eq!(
         shown("a.json", twice),
-        "a.json:2:22: key \"kind\" stands twice in one mapping"
+        "a.json:2:22: duplicate key \"kind\" in mapping"
     );
 }
 

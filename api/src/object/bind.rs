@@ -1,4 +1,4 @@
-//! Binds a pod in wire form: its metadata and containers are copied, not decoded.
+//! Binds a pod to a node by editing its serialized form. Its metadata and containers are copied without being decoded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use crate::view::{PodView, View};
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
 impl Object {
-    /// This pod with `spec.nodeName` and without a nomination; `None` if it is no pod with a spec.
+    /// A copy of this pod with `spec.nodeName` set and `status.nominatedNodeName` removed; `None` if the object is not
+    /// a pod with a spec.
     ///
-    /// `mark` sets `PodScheduled` in the status. It must leave alone what [`PodView`] has.
+    /// `mark` sets the `PodScheduled` condition in the status. It must not change any field that [`PodView`] reads.
     #[must_use]
     pub fn bound_to(&self, node: &Arc<str>, mark: impl FnOnce(&mut Value)) -> Option<Self> {
         let view = PodView {

@@ -224,15 +224,15 @@ fn damaged_bodies_are_refused_in_words() {
         ),
         (
             [pod(&[]), text(3, "gzip")].concat(),
-            "the object is wrapped as \"gzip\", which is not supported",
+            "unsupported content type or encoding \"gzip\" in the envelope",
         ),
         (pod(&claims_much), "unexpected end of the data"),
         (
             pod(&parts(1, &[&[0x0a, 5, b'a']])),
             "metadata: unexpected end of the data",
         ),
-        (pod(&[0xff; 11]), "a number is too long"),
-        (pod(&[0x02, 0]), "a field has the number 0"),
+        (pod(&[0xff; 11]), "varint is too long"),
+        (pod(&[0x02, 0]), "invalid field number 0"),
         (pod(&[0x0b]), "wrong wire type 3"),
         (
             pod(&parts(1, &[&number(1, 7)])),
@@ -240,7 +240,7 @@ fn damaged_bodies_are_refused_in_words() {
         ),
         (
             pod(&parts(1, &[&parts(1, &[&[0xff]])])),
-            "metadata.name: the text is not UTF-8",
+            "metadata.name: string is not valid UTF-8",
         ),
         (
             pod(&parts(1, &[&parts(8, &[&number(1, i64::MAX)])])),
@@ -294,7 +294,7 @@ fn a_short_body_does_not_fill_the_memory() {
     };
     assert!(pod(10_000).is_ok());
     let said = pod(250_000).unwrap_err().to_string();
-    assert!(said.ends_with("there are too many fields"), "{said}");
+    assert!(said.ends_with("too many fields"), "{said}");
 }
 
 /// How many values a value is made of.

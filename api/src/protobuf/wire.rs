@@ -1,22 +1,22 @@
-//! Protobuf's wire format: the fields of a message, one after the other, each with a number and a content.
-//! Never copies and never reads ahead, whatever length a message claims.
+//! Reads the protobuf wire format as a sequence of numbered fields. Never copies data or reads past the buffer,
+//! whatever length a message claims.
 
 use super::Fault;
 use crate::schema::Node;
 
-/// The fields of a message. Ends with the first error.
+/// An iterator over the fields of a message. Stops after the first error.
 pub(super) struct Fields<'b>(pub(super) &'b [u8]);
 
-/// What a field holds.
+/// The content of a field, by wire type.
 #[derive(Clone, Copy)]
 pub(super) enum Content<'b> {
-    /// A whole number or a boolean.
+    /// A varint: an integer or a boolean.
     Number(i64),
-    /// Eight bytes.
+    /// A fixed 64-bit value.
     Eight([u8; 8]),
-    /// Four bytes. No type of Kubernetes has such a field.
+    /// A fixed 32-bit value. No Kubernetes type has such a field.
     Four,
-    /// A text, bytes or a message.
+    /// A length-delimited value: a string, bytes or a message.
     Bytes(&'b [u8]),
 }
 
@@ -38,7 +38,7 @@ impl<'b> Iterator for Fields<'b> {
 impl<'b> Fields<'b> {
     fn field(&mut self) -> Result<(u16, Content<'b>), Fault> {
         let tag = self.number()?;
-        // Numbers that are too large for ours belong to fields that we don't know.
+        // A field number above `u16::MAX` is not in the schema, so it is skipped as unknown.
         let number = u16::try_from(tag >> 3).unwrap_or(u16::MAX);
         if number == 0 {
             return Err(Fault::FieldNumber);
@@ -59,7 +59,7 @@ impl<'b> Fields<'b> {
         Ok((number, content))
     }
 
-    /// Seven bits in each byte, the lowest first; the eighth says that more follow.
+    /// Reads a varint: seven bits per byte, least significant first. The high bit is set if more bytes follow.
     fn number(&mut self) -> Result<u64, Fault> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {
@@ -81,7 +81,7 @@ impl<'b> Fields<'b> {
 }
 
 impl<'b> Content<'b> {
-    /// What stands for zero in a field of this type.
+    /// The zero value for a field of this type.
     pub(super) const fn zero(of: &Node) -> Self {
         match of {
             Node::Boolean | Node::Int32 | Node::Int64 => Self::Number(0),
@@ -106,10 +106,10 @@ impl<'b> Content<'b> {
         }
     }
 
-    /// The lower half of a number, as Go reads it.
+    /// Truncates a varint to 32 bits, as Go does.
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "the upper half only repeats the sign"
+        reason = "the upper 32 bits are only sign extension"
     )]
     pub(super) fn int32(self) -> Result<i32, Fault> {
         Ok(self.number()? as i32)

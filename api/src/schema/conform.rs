@@ -1,8 +1,8 @@
-//! The check at the API's door (step 2 of the walk): brings a value into the form of its type, in one pass.
-//! Looks at types only; whether a value makes sense is for the admission.
+//! Type-checks and normalizes an incoming value against its schema, in one pass. Checks only types; values are
+//! validated during admission.
 //!
-//! Clients in Go read objects into structs and send back what those print. So objects are kept as Go prints
-//! them: otherwise such a client would change what it has not touched.
+//! Go clients decode objects into structs and send them back re-encoded. Objects are therefore stored as Go would
+//! encode them. Otherwise an update by such a client would change fields that it did not touch.
 
 use std::fmt;
 
@@ -14,42 +14,42 @@ use serde_json::{Map, Value};
 use super::{Field, Node, Type};
 use crate::{quantity, typed};
 
-/// Lists and maps in each other where a type has no bound of its own. Whoever reads JSON gives up at 128 levels,
-/// and an object that cannot be read back stops every server.
+/// The nesting limit for untyped values. The JSON parser stops at 128 levels, and a stored object that cannot be parsed
+/// again would stop every server.
 const DEPTH_MAX: usize = 64;
 
-/// As Go reads it: bits behind the last byte don't matter.
+/// Decodes base64 as Go does, ignoring trailing bits after the last byte.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &LETTERS,
     GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
 );
 
-/// A part of an object that does not have its type, in the words of Go's decoder, which people search for.
+/// A field has the wrong type. The message copies that of Go's decoder, because users search for it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct WrongType {
-    /// The field: `spec.replicas`.
+    /// The field path, such as `spec.replicas`.
     pub path: String,
-    /// What is there and what was expected.
+    /// The type that was found and the type that was expected.
     pub message: String,
 }
 
 impl Type<'_> {
-    /// Drops unknown fields and returns their paths. Also drops fields that say nothing: those that are null,
-    /// and those that are empty, zero or false where that means the same as no field. A null in a list or a
-    /// map becomes the type's empty value. Quantities and base64 get their shortest form.
+    /// Normalizes `value` and returns the paths of the unknown fields that it dropped. Also drops null fields, and
+    /// empty, zero or false fields where that is equivalent to omitting them. A null in a list or map becomes the
+    /// type's zero value. Quantities and base64 are converted to canonical form.
     ///
     /// # Errors
-    /// [`WrongType`] for the first part of a wrong type.
+    /// [`WrongType`] for the first field with a wrong type.
     pub fn conform(self, value: &mut Value) -> Result<Vec<String>, WrongType> {
         Found::default().within(self, value)
     }
 
-    /// The same for a part of an object, which somebody may compare with what was sent: only what is null is
-    /// dropped, and quantities stay as they are written.
+    /// Like [`Type::conform`], for a fragment of an object that may be compared with what the client sent. Empty, zero
+    /// and false fields are kept, and quantities stay as written.
     ///
     /// # Errors
-    /// As for [`Type::conform`].
+    /// Same as [`Type::conform`].
     pub fn conform_part(self, value: &mut Value) -> Result<Vec<String>, WrongType> {
         let found = Found {
             is_part: true,
@@ -58,7 +58,7 @@ impl Type<'_> {
         found.within(self, value)
     }
 
-    /// What Kubernetes makes of a null in a list or a map.
+    /// The zero value that Kubernetes substitutes for a null in a list or map.
     fn empty(self) -> Value {
         match self.node {
             Node::Text | Node::Bytes => "".into(),
@@ -86,14 +86,14 @@ impl Type<'_> {
             Node::Any => "interface {}",
             Node::List(item, _) => return format!("[]{}", self.at(*item).go_name()),
             Node::Map { value, .. } => return format!("map[string]{}", self.at(*value).go_name()),
-            // Go knows a package by the last part of its path, which is the version.
+            // Drop the group: the Go package name is the last path segment, which is the version.
             Node::Object(object) => object.name.split_once('.').map_or("", |(_, name)| name),
         };
         name.to_owned()
     }
 }
 
-/// The way from an object to one of its parts. Printed as Kubernetes does: `spec.containers[0].image`.
+/// The path of a value within an object, formatted as in Kubernetes: `spec.containers[0].image`.
 #[derive(Clone, Copy)]
 pub(crate) enum Place<'p> {
     Root,
@@ -114,7 +114,7 @@ impl fmt::Display for Place<'_> {
     }
 }
 
-/// What the pass has found so far.
+/// The state of one pass: its mode, the unknown fields and the first type error.
 #[derive(Default)]
 struct Found {
     is_part: bool,
@@ -131,7 +131,7 @@ impl Found {
     fn visit(&mut self, of: Type<'_>, value: &mut Value, place: Place<'_>) {
         if matches!(of.node, Node::Any) && !is_within(DEPTH_MAX, value) {
             return self.refuse(place, || {
-                format!("{place}: it is nested deeper than {DEPTH_MAX} levels")
+                format!("{place}: nested deeper than {DEPTH_MAX} levels")
             });
         }
         if of.takes(value) {
@@ -165,7 +165,8 @@ impl Found {
                 self.visit(of, value, place);
             }
             (Node::Quantity, Value::String(text)) => {
-                // A malformed one is left to `Type::defects`: stored objects may hold one.
+                // A malformed quantity is left for `Type::defects` to report, because stored objects may already
+                // contain one.
                 if let (false, Ok(shortest)) = (self.is_part, quantity::canonical(text)) {
                     *text = shortest;
                 }
@@ -202,7 +203,7 @@ impl Found {
     }
 }
 
-/// Whether lists and maps are nested so deep at most.
+/// Whether `value` is nested at most `levels` deep.
 fn is_within(levels: usize, value: &Value) -> bool {
     let Some(inner) = levels.checked_sub(1) else {
         return !matches!(value, Value::Array(_) | Value::Object(_));
@@ -214,7 +215,7 @@ fn is_within(levels: usize, value: &Value) -> bool {
     }
 }
 
-/// Whether Go leaves out a field with this value.
+/// Whether Go omits a field with this value (`omitempty`).
 fn says_nothing(field: &Field, of: Type<'_>, value: &Value) -> bool {
     if field.is_pointer || field.is_required {
         return false;
@@ -229,14 +230,14 @@ fn says_nothing(field: &Field, of: Type<'_>, value: &Value) -> bool {
     }
 }
 
-/// Base64 in one line. `base64` of the command line breaks it at 76 letters.
+/// Normalizes base64 to a single line. The `base64` command wraps its output at 76 characters.
 fn bytes(text: &str) -> Result<String, base64::DecodeError> {
     let joined = text.replace(['\r', '\n'], "");
     Ok(BASE64.encode(BASE64.decode(joined)?))
 }
 
 impl Type<'_> {
-    /// Whether a value without parts has this type.
+    /// Whether `value` has this type and needs no normalization.
     fn takes(self, value: &Value) -> bool {
         let is_int32 = || value.as_i64().is_some_and(|n| i32::try_from(n).is_ok());
         match self.node {
@@ -263,7 +264,7 @@ fn mismatch(of: Type<'_>, value: &Value, place: Place<'_>) -> String {
     cannot_unmarshal(value, is_whole, place, &of.go_name())
 }
 
-/// Go's message for a value that is not of the `expected` type; `is_whole` if that is an integer type.
+/// Go's message for a value that is not of the `expected` type. `is_whole` is true if that is an integer type.
 pub(super) fn cannot_unmarshal(
     value: &Value,
     is_whole: bool,

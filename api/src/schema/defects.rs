@@ -1,8 +1,8 @@
-//! Finds values that Go clients cannot decode although [`Type::conform`] takes them: malformed quantities,
-//! and keywords of the wrong type in the schema of a CustomResourceDefinition.
+//! Finds values that Go clients cannot decode although [`Type::conform`] accepts them: malformed quantities, and
+//! keywords of the wrong type in the schema of a CustomResourceDefinition.
 //!
-//! Older versions stored such values, so this check is separate: a request is refused only for a
-//! defect that the stored object does not have already.
+//! Older versions of Skiff stored such values, so this check is separate: a request is rejected only for a defect that
+//! the stored object does not already have.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +11,16 @@ use serde_json::Value;
 use super::{Node, Place, Type, keywords};
 use crate::quantity::{self, InvalidQuantity};
 
-/// How many characters of a malformed value a message quotes.
+/// The maximum number of characters of a malformed value to quote in a message.
 const QUOTED_MAX: usize = 40;
 
-/// A value that Go clients cannot decode. They fail on the whole object, and on every list that holds it.
+/// A value that Go clients cannot decode. It makes them fail on the whole object, and on every list that contains the
+/// object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Defect {
-    /// Where it is, as a JSON pointer.
+    /// The location of the value, as a JSON pointer.
     pub pointer: String,
-    /// The field, what is wrong with it, and what to write instead.
+    /// A message with the field, the problem and a suggested fix.
     pub message: String,
 }
 
@@ -69,7 +70,7 @@ impl Type<'_> {
         defects.iter().find(|defect| !known.contains(defect))
     }
 
-    /// Warnings about sizes in a spec that are valid but hardly meant, such as `memory: 512m`.
+    /// Warnings about sizes in a spec that are valid but probably unintended, such as `memory: 512m`.
     #[must_use]
     pub fn size_warnings(self, object: &Value) -> Vec<String> {
         let mut found = Vec::new();
@@ -89,7 +90,7 @@ impl Type<'_> {
         found
     }
 
-    /// Visits every part of a value that is neither an object, a map nor a list of this schema.
+    /// Calls `visit` for every leaf: each value that the schema does not describe as an object, map or list.
     fn leaves(
         self,
         value: &Value,
@@ -130,7 +131,7 @@ fn malformed(text: &str, place: Place<'_>) -> String {
     format!("{place}: {quoted:?} is not a quantity: write {advice} ({InvalidQuantity})")
 }
 
-/// What is odd about the value of a field or resource, if that is a size in bytes.
+/// A warning if `name` is a size in bytes and its value looks like a mistake.
 fn size_warning(name: &str, text: &str) -> Option<String> {
     let resource = name.rsplit('.').next()?;
     if !matches!(
@@ -148,7 +149,7 @@ fn size_warning(name: &str, text: &str) -> Option<String> {
             "{fractional} ({hint} {thousandths}Mi or {thousandths}M)"
         )),
         (true, _) => Some(fractional),
-        // `2000m` has become `2` by now.
+        // `2000m` has already been normalized to `2`, so warn about very small values too.
         (false, 1..100_000) if resource == "memory" => {
             Some(format!("this is only {text} bytes ({hint} Mi or M)"))
         }

@@ -1,12 +1,12 @@
-//! The types of the keywords in the schema of a CustomResourceDefinition (Go's `JSONSchemaProps`).
-//! Unknown keywords pass. Whether a schema makes sense is for admission.
+//! Type-checks the keywords in the schema of a CustomResourceDefinition against Go's `JSONSchemaProps`. Unknown
+//! keywords are accepted. The schema's meaning is validated during admission.
 
 use serde_json::Value;
 
 use super::conform::cannot_unmarshal;
 use super::{Defect, Place};
 
-/// What a keyword holds.
+/// The expected type of a keyword's value.
 #[derive(Clone, Copy)]
 enum Shape {
     Any,
@@ -19,7 +19,7 @@ enum Shape {
     SchemaOrList,
     /// A map from names to schemas.
     Schemas,
-    /// `externalDocs`, or a rule in CEL.
+    /// An `externalDocs` object or a CEL validation rule.
     Details,
     List(&'static Shape),
 }
@@ -125,7 +125,7 @@ impl Shape {
     }
 }
 
-/// Adds the keywords of a schema that have the wrong type, at any depth.
+/// Adds a defect to `found` for each keyword of the wrong type, at any depth.
 pub(super) fn check(schema: &Value, place: Place<'_>, found: &mut Vec<Defect>) {
     Shape::Schema.check(schema, place, found);
 }

@@ -1,5 +1,5 @@
-//! Types from the schema that a CustomResourceDefinition has for its objects, in the words of OpenAPI with
-//! Kubernetes' marks (`x-kubernetes-…`).
+//! Builds a [`Schema`] from the OpenAPI schema of a CustomResourceDefinition, including its `x-kubernetes-…`
+//! extensions.
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use serde_json::{Map, Value};
 
 use super::{Field, Id, List, ListKind, Merge, Name, Node, Number, OWN, Object, Schema, TYPES};
 
-/// Types so far, each kind of scalar once.
+/// The nodes built so far. Each scalar type is added only once.
 struct Types {
     nodes: Vec<Node>,
     scalars: BTreeMap<&'static str, Id>,
 }
 
-/// The types of an `openAPIV3Schema`; the objects' own is the first.
+/// Converts an `openAPIV3Schema`. The root type has id 0.
 #[must_use]
 pub fn of_openapi(schema: &Value) -> Schema {
     let mut types = Types {
-        // Until it is known.
+        // A placeholder for the root type, replaced below.
         nodes: vec![Node::Any],
         scalars: BTreeMap::new(),
     };
@@ -29,7 +29,7 @@ pub fn of_openapi(schema: &Value) -> Schema {
 }
 
 impl Types {
-    /// The place of a schema's type.
+    /// Adds the type that `schema` describes and returns its id.
     fn id(&mut self, schema: &Value) -> Id {
         let is = |mark: &str| schema.get(mark) == Some(&Value::Bool(true));
         let text = |name: &str| schema.get(name).and_then(Value::as_str).unwrap_or("");
@@ -59,7 +59,7 @@ impl Types {
         id
     }
 
-    /// Adds a node. Nothing is known of the types beyond those that an [`Id`] can name.
+    /// Adds a node and returns its id. Once the ids are exhausted, the node is dropped and the last id is returned.
     fn add(&mut self, node: Node) -> Id {
         let place = u16::try_from(self.nodes.len()).ok();
         let Some(place) = place.filter(|place| *place < OWN) else {

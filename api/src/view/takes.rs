@@ -1,4 +1,4 @@
-//! What a pod takes of its node: resources by Kubernetes' rules, and ports.
+//! What a pod reserves on its node: resource requests, computed by Kubernetes' rules, and host ports.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{amount, field, items, text};
 use crate::quantity;
 
-/// What a pod asks of its node.
+/// A pod's effective resource requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Requests {
     /// CPU in thousandths of a core.
@@ -17,12 +17,12 @@ pub struct Requests {
     pub memory_bytes: i64,
     /// Ephemeral storage in bytes.
     pub storage_bytes: i64,
-    /// Everything else by its name, as `nvidia.com/gpu`.
+    /// All other resources by name, such as `nvidia.com/gpu`.
     pub others: Vec<(Box<str>, i64)>,
 }
 
 impl Requests {
-    /// Reads a pod's spec.
+    /// Computes the requests from a pod's spec.
     #[must_use]
     pub fn of_pod(spec: &Value) -> Self {
         let others = other_names(spec).into_iter();
@@ -35,14 +35,14 @@ impl Requests {
         }
     }
 
-    /// The most that the containers of a pod have at one time; `of` gives the amount of one container.
+    /// The largest total that a pod's containers need at any one time. `of` returns the amount for one container.
     pub fn peak(spec: &Value, of: impl Fn(&Value) -> i64) -> i64 {
         let mains = items(&spec["containers"])
             .map(&of)
             .fold(0, i64::saturating_add);
         let (mut sidecars, mut peak) = (0_i64, 0);
         for init in items(&spec["initContainers"]) {
-            // The sidecars before it run already.
+            // An init container runs alongside the sidecars that are listed before it.
             let with_others = sidecars.saturating_add(of(init));
             if text(&init["restartPolicy"]) == "Always" {
                 sidecars = with_others;
@@ -54,7 +54,7 @@ impl Requests {
     }
 }
 
-/// The resources beside those that every node has.
+/// The names of the requested resources other than CPU, memory and ephemeral storage.
 fn other_names(spec: &Value) -> BTreeSet<&str> {
     let lists = items(&spec["containers"]).chain(items(&spec["initContainers"]));
     let requests =
@@ -65,9 +65,8 @@ fn other_names(spec: &Value) -> BTreeSet<&str> {
         .collect()
 }
 
-/// How much of a resource a pod takes: what it says for all of its containers; or the larger of all
-/// containers together and any init container alone, where sidecars count with the containers. What
-/// running the pod costs comes on top.
+/// A pod's effective request for one resource, plus `spec.overhead`. This is the pod-level request if there is one, and
+/// otherwise the peak of the containers' requests (see [`Requests::peak`]).
 fn effective(spec: &Value, name: &str) -> i64 {
     let read = |amounts: &Value| {
         let text = amounts.get(name).map(amount)?;
@@ -84,32 +83,32 @@ fn effective(spec: &Value, name: &str) -> i64 {
     }
     let of = |container: &Value| read(field(container, "resources", "requests")).unwrap_or(0);
     let all = Requests::peak(spec, of);
-    // Where nobody asks for anything, a limit of the whole pod is asked for.
+    // If no container has a request, the pod-level limit serves as the request.
     let limit = || read(field(spec, "resources", "limits")).unwrap_or(0);
     let all = if all == 0 { limit() } else { all };
     all.saturating_add(overhead)
 }
 
-/// A port that a pod takes on its node.
+/// A port that a pod reserves on its node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
-    /// Its number.
+    /// The port number.
     pub number: u16,
-    /// `TCP`, `UDP`, `SCTP`.
+    /// `TCP`, `UDP` or `SCTP`.
     pub protocol: Box<str>,
-    /// The address of the node where it is; all if `None`.
+    /// The node address to bind; `None` means all addresses.
     pub ip: Option<IpAddr>,
 }
 
 impl HostPort {
-    /// Whether two pods of one node cannot have them both.
+    /// Whether the two ports conflict when they are on the same node.
     #[must_use]
     pub fn collides_with(&self, other: &Self) -> bool {
         let is_shared = self.ip.is_none() || other.ip.is_none() || self.ip == other.ip;
         self.number == other.number && self.protocol == other.protocol && is_shared
     }
 
-    /// Those of a container.
+    /// The host ports of one container.
     pub(super) fn of_container(container: &Value) -> impl Iterator<Item = Self> {
         items(&container["ports"]).filter_map(|port| {
             let ip: Option<IpAddr> = text(&port["hostIP"]).parse().ok();

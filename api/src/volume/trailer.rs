@@ -1,33 +1,33 @@
-//! The end of a volume's archive, where the node notes a defect such as a file that shrank. The note comes last, so
-//! whoever passes the archive on can read it without parsing tar.
+//! The trailer of a volume's tar archive, in which the node records a warning such as that a file shrank. The warning
+//! comes last, so a server that relays the archive can read it without parsing tar.
 //!
-//! An archive with a warning ends with a pax `comment` of one block, the root's entry with the user name [`MARK`], and
-//! two blocks of zeros. `tar` and earlier versions of Skiff ignore both the comment and the name.
+//! An archive with a warning ends with a one-block pax `comment`, an entry for the root directory with the user name
+//! [`MARK`], and two blocks of zeros. `tar` and earlier versions of Skiff ignore both the comment and the name.
 
-/// The user name of the last entry of an archive with a warning. A file's content cannot imitate it.
+/// The user name in the last entry of an archive that has a warning. File contents cannot forge it.
 pub const MARK: &str = "skiff-warning";
-/// The longest warning in bytes: with its pax key it fits into one block.
+/// The maximum length of a warning in bytes, so that it fits into one block with its pax key.
 pub const WARNING_MAX: usize = 490;
 
 const BLOCK: usize = 512;
-/// Where the user name is in a tar header.
+/// The offset of the user name in a tar header.
 const USER_NAME_AT: usize = 265;
-/// The comment, the root's entry and the zeros.
+/// The length of the trailer: the comment, the root directory's entry and two blocks of zeros.
 const LENGTH: usize = 4 * BLOCK;
 
-/// The last bytes of an archive.
+/// The last bytes of an archive that is being streamed.
 #[derive(Clone, Debug, Default)]
 pub struct Trailer(Vec<u8>);
 
 impl Trailer {
-    /// Takes the next piece of the archive.
+    /// Appends the next chunk of the archive, keeping only the last bytes.
     pub fn push(&mut self, piece: &[u8]) {
         let (_, end) = piece.split_at(piece.len().saturating_sub(LENGTH));
         self.0.extend_from_slice(end);
         self.0.drain(..self.0.len().saturating_sub(LENGTH));
     }
 
-    /// Whether the archive ends as tar demands, with two blocks of zeros.
+    /// Whether the archive ends with tar's end marker: two blocks of zeros.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.0.ends_with(&[0; 2 * BLOCK])

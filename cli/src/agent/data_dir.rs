@@ -1,4 +1,4 @@
-//! An agent's claim on its data directory: no second agent uses it, and it is not a server's.
+//! Locks an agent's data directory against a second agent, and rejects a server's data directory.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::Write as _;
@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 use crate::error::CliError;
 use crate::process;
 
-/// The locked file. It holds the ID of the agent's process.
+/// Name of the lock file, which contains the agent's process ID.
 const LOCK: &str = "agent.lock";
-/// How long an agent that was just told to stop is waited for.
+/// How long to wait for a previous agent that is still shutting down.
 const STOPPING_MAX: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Locks a data directory until the file is dropped or the process ends.
+/// Locks a data directory until the returned file is dropped or the process exits.
 pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
     refuse_servers(dir)?;
     let doing = format!("cannot use the data directory {}", dir.display());
@@ -44,7 +44,7 @@ pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
             Err(TryLockError::Error(error)) => return Err(failed(error)),
         }
     }
-    // The ID only improves a message; a full disk must not keep the agent from starting.
+    // The PID is only used in an error message, so a failed write (full disk) must not prevent startup.
     drop(
         file.set_len(0)
             .and_then(|()| writeln!(file, "{}", std::process::id())),
@@ -52,7 +52,8 @@ pub(super) async fn lock(dir: &Path) -> Result<File, CliError> {
     Ok(file)
 }
 
-/// Removing a node deletes its agent's directory, which must not take the cluster's state with it.
+/// Rejects a server's data directory: removing a node includes deleting the agent's directory, which would also delete
+/// the cluster's state.
 fn refuse_servers(dir: &Path) -> Result<(), CliError> {
     let has = |name: &&str| dir.join(name).exists();
     if !["member.json", "pki/ca.crt", "db/log"].iter().any(has) {
@@ -64,7 +65,7 @@ fn refuse_servers(dir: &Path) -> Result<(), CliError> {
             "{shown} is a server's data directory; give the agent its own --data-dir, such as /var/lib/skiff-agent"
         )));
     }
-    // Older versions allowed it, and an upgrade must not stop such a node.
+    // An agent already uses this directory. Older versions allowed that, and an upgrade must not stop the node.
     tracing::warn!(
         "{shown} is also a server's data directory: do not delete it when you remove this node"
     );

@@ -1,4 +1,4 @@
-//! `apply --wait`: follows what was applied until it is ready, has failed, or the time is over.
+//! `apply --wait`: polls the applied objects until all are ready, one fails, or the timeout expires.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::rollout::state::{self, State};
 use crate::rollout::{LOOK_INTERVAL, blocking};
 use crate::{json, resource};
 
-/// Waits until every object that can be unready is ready, and says so of each.
+/// Waits until all workloads and pods in `applied` are ready, then prints a line for each.
 pub(crate) async fn until_ready(
     cluster: &Cluster,
     applied: &[Key],
@@ -28,8 +28,8 @@ pub(crate) async fn until_ready(
     })
 }
 
-/// Waits until every object that can be unready is ready, all of them in one look: one that was
-/// ready for a moment and fell back is not passed over.
+/// Waits until all workloads and pods in `applied` are ready in the same poll. An object that was ready only briefly
+/// does not count.
 pub(crate) async fn follow(
     cluster: &Cluster,
     applied: &[Key],
@@ -59,7 +59,7 @@ pub(crate) async fn follow(
     }
 }
 
-/// The first object that is not ready, and how many more there are.
+/// The first object that is not ready, and the number of other unready objects.
 struct Unready<'a> {
     key: &'a Key,
     object: Value,
@@ -67,7 +67,7 @@ struct Unready<'a> {
     more: usize,
 }
 
-/// Looks at all objects; one that has failed is an error.
+/// Reads all objects and returns the first unready one. A failed object is an error.
 async fn look<'a>(
     cluster: &Cluster,
     keys: &[&'a Key],
@@ -103,10 +103,10 @@ async fn look<'a>(
     Ok(first)
 }
 
-/// The Jobs as they were last read.
+/// The last version read of each Job.
 type Jobs = BTreeMap<Key, Value>;
 
-/// Reads an object. A Job may be removed the moment that it ends; then its last form counts.
+/// Reads an object. A Job can be deleted as soon as it finishes; in that case, returns its final state.
 async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, CliError> {
     let object = match (cluster.client.get::<Value>(key).await, jobs.get(key)) {
         (Err(gone), Some(seen)) if gone.is_not_found() => {
@@ -120,9 +120,9 @@ async fn read(cluster: &Cluster, key: &Key, jobs: &mut Jobs) -> Result<Value, Cl
     Ok(object)
 }
 
-/// The form in which a Job that is gone has ended, if it has.
+/// Recovers the final state of a deleted Job by watching from the `seen` version. `None` if it never finished.
 async fn last_form(cluster: &Cluster, key: &Key, seen: &Value) -> Option<Value> {
-    /// The server has the changes at hand.
+    /// Timeout for each watch event. It is short because the server only replays past changes.
     const CHANGE_MAX: Duration = Duration::from_secs(5);
     let options = ListOptions::field(format!("metadata.name={}", key.name));
     let mut watcher = Watcher::new(
@@ -158,11 +158,11 @@ impl Unready<'_> {
         }
     }
 
-    /// The reason, and the first pod that stands in the way.
+    /// Why the object is not ready, followed by the first pod that blocks it.
     async fn with_cause(&self, cluster: &Cluster) -> String {
         match blocking::first(cluster, self.key.kind, &self.object).await {
             Ok(Some(blocker)) => format!("{}; {blocker}", self.why),
-            // The reason alone is still an answer.
+            // The reason is still useful without a blocking pod.
             Ok(None) | Err(_) => self.why.clone(),
         }
     }

@@ -1,4 +1,4 @@
-//! Who gets in, and what is recorded of them: `skiff user`, `skiff history`, and the servers' flags for both.
+//! Arguments of `skiff user` and `skiff history`, and the server's OIDC and audit log flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,42 +8,42 @@ use skiff_control_plane::server::{AuditConfig, OidcConfig};
 
 use super::parse_duration;
 
-/// The verbs about users.
+/// Subcommands of `skiff user`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum UserCommand {
-    /// Print a kubeconfig for a user; bindings of roles say what they may do
+    /// Create a user certificate and print its kubeconfig; grant permissions with role bindings
     Add {
-        /// The name that bindings know them by
+        /// User name, as used in role bindings
         name: String,
-        /// A group that they are in; may be repeated
+        /// Group that the user belongs to; may be repeated
         #[arg(long = "group", value_name = "GROUP", value_delimiter = ',')]
         groups: Vec<String>,
-        /// How long it is good
+        /// How long the certificate is valid
         #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = parse_duration)]
         ttl: Duration,
     },
-    /// Show the users' certificates that are valid
+    /// List valid user certificates
     List,
-    /// Lock users out, and end their open watches and sessions
+    /// Revoke user certificates and close their open watches and sessions
     Revoke {
-        /// A user, or the ID of one of their certificates
+        /// User name, or the ID of a single certificate
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
     },
 }
 
-/// `skiff history`.
+/// Arguments of `skiff history`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct HistoryArgs {
-    /// The object, which may be gone: KIND/NAME, or KIND NAME
+    /// Object as KIND/NAME or KIND NAME; it may already be deleted
     #[arg(value_name = "OBJECT", required = true, num_args = 1..=2)]
     pub object: Vec<String>,
 }
 
-/// The flags of kube-apiserver for OIDC and the audit log.
+/// Server flags for OIDC and the audit log, named as in kube-apiserver.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AccessArgs {
-    /// Let users in with ID tokens of this issuer; give all servers the same --oidc flags
+    /// Accept ID tokens from this OIDC issuer; use the same --oidc flags on all servers
     #[arg(
         long,
         value_name = "URL",
@@ -51,7 +51,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_client_id"
     )]
     oidc_issuer_url: Option<String>,
-    /// The audience that ID tokens must have
+    /// Required audience of ID tokens
     #[arg(
         long,
         value_name = "ID",
@@ -59,7 +59,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_client_id: Option<String>,
-    /// The CA of the issuer's certificate; those of this machine if absent
+    /// CA that signed the issuer's certificate [default: the system's CAs]
     #[arg(
         long,
         value_name = "FILE",
@@ -67,7 +67,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_ca_file: Option<PathBuf>,
-    /// The claim with the user's name [default: sub]
+    /// Claim that holds the user name [default: sub]
     #[arg(
         long,
         value_name = "CLAIM",
@@ -75,7 +75,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_username_claim: Option<String>,
-    /// What comes before that name; - for nothing [default: ISSUER#, nothing for the claim email]
+    /// Prefix for user names; - for none [default: ISSUER#, or none if the claim is email]
     #[arg(
         long,
         value_name = "TEXT",
@@ -83,7 +83,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_username_prefix: Option<String>,
-    /// The claim with the user's groups
+    /// Claim that holds the user's groups
     #[arg(
         long,
         value_name = "CLAIM",
@@ -91,7 +91,7 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_groups_claim: Option<String>,
-    /// What comes before each group
+    /// Prefix for group names
     #[arg(
         long,
         value_name = "TEXT",
@@ -99,25 +99,25 @@ pub(crate) struct AccessArgs {
         requires = "oidc_issuer_url"
     )]
     oidc_groups_prefix: Option<String>,
-    /// A claim that ID tokens must have; may be repeated
+    /// Claim and value that ID tokens must have; may be repeated
     #[arg(long, value_name = "KEY=VALUE", env = "SKIFF_OIDC_REQUIRED_CLAIM", requires = "oidc_issuer_url",
         value_parser = super::process::parse_label)]
     oidc_required_claim: Vec<(String, String)>,
-    /// An audit.k8s.io/v1 Policy; without one, changes and denied requests are recorded
+    /// Audit policy file (audit.k8s.io/v1 Policy) [default: log writes and denied requests]
     #[arg(long, value_name = "FILE", env = "SKIFF_AUDIT_POLICY_FILE")]
     audit_policy_file: Option<PathBuf>,
-    /// The size at which an audit log is rotated
+    /// Size at which the audit log is rotated
     #[arg(long, value_name = "MB", env = "SKIFF_AUDIT_LOG_MAXSIZE",
         default_value_t = AuditConfig::default().file_bytes >> 20, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     audit_log_maxsize: u64,
-    /// How many rotated audit logs are kept
+    /// Number of rotated audit log files to keep
     #[arg(long, value_name = "N", env = "SKIFF_AUDIT_LOG_MAXBACKUP",
         default_value_t = AuditConfig::default().backups, value_parser = clap::value_parser!(u32).range(1..=100))]
     audit_log_maxbackup: u32,
 }
 
 impl AccessArgs {
-    /// The issuer, if there is one.
+    /// The OIDC settings, if an issuer is configured.
     pub(crate) fn oidc(&self) -> Option<OidcConfig> {
         let flags = self.clone();
         Some(OidcConfig {
@@ -134,7 +134,7 @@ impl AccessArgs {
         })
     }
 
-    /// The audit log's settings.
+    /// The audit log settings.
     pub(crate) fn audit(&self) -> AuditConfig {
         AuditConfig {
             policy_file: self.audit_policy_file.clone(),

@@ -1,68 +1,67 @@
-//! `skiff cluster backup`, `restore`, `recover`: the way back after a disaster.
+//! Arguments of the disaster recovery commands: `skiff cluster backup`, `restore` and `recover`.
 
 use std::path::PathBuf;
 
 use clap::Args;
 use skiff_control_plane::recovery::REVISION_MARGIN;
 
-/// `skiff cluster backup`.
+/// Arguments of `skiff cluster backup`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// The file to write; - for standard output
+    /// File to write, or - for standard output
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Put the key of the cluster's CA into the file, too: whoever has it can be anybody
+    /// Include the cluster's CA key; anyone with the file then has full admin access
     #[arg(long)]
     pub with_keys: bool,
 }
 
-/// `skiff cluster restore`.
+/// Arguments of `skiff cluster restore`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup; - for standard input
+    /// Backup file, or - for standard input
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Where the new server keeps its state; empty, or not there yet
+    /// Data directory of the new server; must be empty or not exist
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The new server's name; the host's name if absent
+    /// Name of the new server [default: the hostname]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// A folder with the ca.crt and ca.key of the cluster, or a backup that holds them
+    /// Directory with the cluster's ca.crt and ca.key, or a backup that contains them
     #[arg(long, value_name = "PATH")]
     pub pki: Option<PathBuf>,
-    /// Go on with a new CA: every agent needs a new token, every kubeconfig must be replaced
+    /// Create a new CA; every agent then needs a new join token and every kubeconfig must be replaced
     #[arg(long)]
     pub new_ca: bool,
-    /// How far resourceVersions move on, beyond all that were seen since the backup
+    /// Amount to add to the resourceVersion, so that it exceeds any that clients saw after the backup
     #[arg(long, value_name = "N", default_value_t = REVISION_MARGIN,
         value_parser = clap::value_parser!(u64).range(1..))]
     pub bump_revision: u64,
 }
 
-/// `skiff cluster recover`.
+/// Arguments of `skiff cluster recover`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of the stopped server that is to go on; those of others that are left,
-    /// to be compared with it, may follow
+    /// Data directory of the stopped server to recover from; repeat to compare it with other surviving servers
     #[arg(long, value_name = "DIR", required = true)]
     pub data_dir: Vec<PathBuf>,
-    /// The file with the key of the first data directory, if it lies elsewhere
+    /// Storage key of the first data directory, if the key is kept outside it
     #[arg(long, value_name = "FILE", env = "SKIFF_STORAGE_KEY_FILE")]
     pub storage_key_file: Option<PathBuf>,
-    /// A report of a server on another machine, made there with --report; may be repeated
+    /// Report of a surviving server on another machine, created there with --report; may be repeated
     #[arg(long, value_name = "FILE")]
     pub survivor: Vec<PathBuf>,
-    /// Only print what the server has, as JSON, for --survivor elsewhere
+    /// Only print a JSON report of this server's state, for use with --survivor on another machine
     #[arg(long, conflicts_with_all = ["survivor", "yes", "force"])]
     pub report: bool,
-    /// Do it; otherwise it is only said what would be done and what may be lost
+    /// Perform the recovery; without this flag, only show what would be done and what may be lost
     #[arg(long)]
     pub yes: bool,
-    /// Do it although something better can be done
+    /// Recover even if a safer option exists
     #[arg(long, requires = "yes")]
     pub force: bool,
-    /// How far resourceVersions move on, beyond all that lost servers may have shown
+    /// Amount to add to the resourceVersion, so that it exceeds any that the lost servers issued
     #[arg(long, value_name = "N", default_value_t = REVISION_MARGIN,
         value_parser = clap::value_parser!(u64).range(1..))]
     pub bump_revision: u64,

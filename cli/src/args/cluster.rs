@@ -1,29 +1,29 @@
-//! `skiff cluster`: the control plane itself.
+//! Arguments of `skiff cluster`, which manages the control plane.
 
 use clap::Subcommand;
 
 use super::backup::{BackupArgs, RecoverArgs, RestoreArgs};
 use super::servers::{AddArgs, ClusterStatusArgs, MemberArgs, RotateArgs, TransferArgs};
 
-/// The verbs about the control plane.
+/// Subcommands of `skiff cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Show the servers, who leads and how far each of them is
+    /// Show the servers, the leader and each server's replication progress
     Status(ClusterStatusArgs),
-    /// Print the command that adds a server, to be run on its machine
+    /// Print the command to run on a new machine to add it as a server
     Add(AddArgs),
-    /// Remove a server from the cluster; refused if it would cost the quorum
+    /// Remove a server from the cluster, unless that would lose quorum
     Remove(MemberArgs),
-    /// Give a joining server its vote now; it gets it by itself when it has caught up
+    /// Make a joining server a voter now; this happens automatically once it has caught up
     Promote(MemberArgs),
-    /// Let another server lead
+    /// Transfer leadership to another server
     Transfer(TransferArgs),
-    /// Replace the cluster's CA, while the cluster goes on working
+    /// Rotate the cluster's CA without downtime
     RotateCa(RotateArgs),
-    /// Write all objects to a file, while the cluster goes on working
+    /// Back up all objects to a file while the cluster is running
     Backup(BackupArgs),
-    /// Make a new control plane out of a backup
+    /// Create a new control plane from a backup
     Restore(RestoreArgs),
-    /// Go on with one server that is left, when most servers are lost for good
+    /// Recover from one surviving server after quorum is permanently lost
     Recover(RecoverArgs),
 }

@@ -1,4 +1,4 @@
-//! `skiff compose`: the services of a Compose file.
+//! Arguments of `skiff compose`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,22 +7,22 @@ use clap::{Args, Subcommand};
 
 use super::parse_duration;
 
-/// The verbs about Compose files.
+/// Subcommands of `skiff compose`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ComposeCommand {
-    /// Show the manifests that run the services, or write them to a folder
+    /// Convert a Compose file to manifests; print them or write them to a directory
     Convert(ConvertArgs),
-    /// Run the services, each after those that it depends on, and wait until they are ready
+    /// Start the services in dependency order and wait until they are ready
     Up(UpArgs),
-    /// Remove what `up` has made; volumes stay on their nodes
+    /// Delete the objects that `up` created; volume data stays on the nodes
     Down(DownArgs),
 }
 
-/// Which project.
+/// Flags that select the Compose project.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ProjectArgs {
-    /// A Compose file, if not the compose.yaml of this folder or of one above it; each further one
-    /// overrides those before it
+    /// Compose file; may be repeated, and later files override earlier ones [default: compose.yaml in this directory or
+    /// a parent]
     #[arg(
         short = 'f',
         long = "file",
@@ -31,10 +31,10 @@ pub(crate) struct ProjectArgs {
         value_delimiter = ':'
     )]
     pub files: Vec<PathBuf>,
-    /// The project's name, if not that in the file or that of its folder
+    /// Project name [default: the name in the file, or the name of its directory]
     #[arg(short, long, value_name = "NAME", env = "COMPOSE_PROJECT_NAME")]
     pub project_name: Option<String>,
-    /// Also the services of a profile; may be repeated
+    /// Also include the services of this profile; may be repeated
     #[arg(
         long = "profile",
         value_name = "NAME",
@@ -42,47 +42,47 @@ pub(crate) struct ProjectArgs {
         value_delimiter = ','
     )]
     pub profiles: Vec<String>,
-    /// A file of variables in place of .env; may be repeated
+    /// File of variables to read instead of .env; may be repeated
     #[arg(long = "env-file", value_name = "FILE")]
     pub env_files: Vec<PathBuf>,
 }
 
-/// Which project, and where its files are kept.
+/// Flags that select the Compose project and the node for its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TargetArgs {
     #[command(flatten)]
     pub project: ProjectArgs,
-    /// The node that keeps the volumes; services that write to volumes run there
+    /// Node that stores the volumes; services that write to volumes run there
     #[arg(long, value_name = "NODE")]
     pub node: Option<String>,
 }
 
-/// `skiff compose convert`.
+/// Arguments of `skiff compose convert`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ConvertArgs {
     #[command(flatten)]
     pub target: TargetArgs,
-    /// A folder for the manifests, one file for each service
-    #[arg(short, long, value_name = "FOLDER")]
+    /// Write the manifests to this directory, one file per service
+    #[arg(short, long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 }
 
-/// `skiff compose up`.
+/// Arguments of `skiff compose up`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UpArgs {
     #[command(flatten)]
     pub target: TargetArgs,
-    /// How long to wait at most
+    /// Maximum time to wait for the services to become ready
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,
 }
 
-/// `skiff compose down`.
+/// Arguments of `skiff compose down`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DownArgs {
     #[command(flatten)]
     pub project: ProjectArgs,
-    /// How long to wait at most
+    /// Maximum time to wait for the deletion
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,
 }

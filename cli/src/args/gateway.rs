@@ -1,4 +1,4 @@
-//! The gateway: flags of the commands that may run one, and the verbs about it.
+//! Flags that enable the gateway, and the arguments of `skiff gateway`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,14 +8,14 @@ use skiff_gateway::{Config, Listen};
 
 use super::VersionFormat;
 
-/// Flags of `dev`, `server` and `agent`.
+/// Gateway flags of `dev`, `server` and `agent`.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct GatewayArgs {
-    /// Serve Ingresses at HTTP_ADDR[,HTTPS_ADDR]; at 0.0.0.0:80,0.0.0.0:443 if none is named
+    /// Serve Ingresses; write --gateway=HTTP_ADDR[,HTTPS_ADDR] to listen elsewhere than 0.0.0.0:80,0.0.0.0:443
     #[arg(long, help_heading = "Gateway", value_name = "ADDR", num_args = 0..=1, require_equals = true,
         default_missing_value = "", env = "SKIFF_GATEWAY")]
     pub gateway: Option<Listen>,
-    /// Where the gateway shows /metrics and /status, to this host only
+    /// Address of the gateway's /metrics and /status endpoints, which serve only this host
     #[arg(
         long,
         help_heading = "Gateway",
@@ -24,7 +24,7 @@ pub(crate) struct GatewayArgs {
         env = "SKIFF_GATEWAY_ADMIN"
     )]
     pub gateway_admin: Option<SocketAddr>,
-    /// Write each request of the gateway as a line of JSON to this file; - is standard output
+    /// Write a JSON access log to this file, one line per request; - for standard output
     #[arg(
         long,
         help_heading = "Gateway",
@@ -36,7 +36,7 @@ pub(crate) struct GatewayArgs {
 }
 
 impl GatewayArgs {
-    /// The gateway that is wanted, if any, on the host of this name.
+    /// The gateway config for the host `name`, if `--gateway` was given.
     pub(crate) fn config(&self, name: &str) -> Option<Config> {
         let mut config = Config::new(name.to_owned(), self.gateway?);
         config.admin = self.gateway_admin;
@@ -45,19 +45,19 @@ impl GatewayArgs {
     }
 }
 
-/// The verbs about gateways.
+/// Subcommands of `skiff gateway`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum GatewayCommand {
-    /// Show which gateways run
+    /// List the gateways and their state
     Status(GatewayShowArgs),
-    /// Show which path leads to which service, and what is wrong with Ingresses
+    /// List the routes from hosts and paths to Services, and any problems with Ingresses
     Routes(GatewayShowArgs),
 }
 
-/// How it is shown.
+/// Output flags of `skiff gateway status` and `routes`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GatewayShowArgs {
-    /// Print it in another form than a table
+    /// Output format [default: a table]
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<VersionFormat>,
 }

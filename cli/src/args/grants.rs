@@ -1,13 +1,13 @@
-//! What pods may have of the machine: flags of the commands that run nodes.
+//! Node flags that control which host resources pods may use.
 
 use clap::Args;
 use skiff_node_agent::config::{Grants, PidsLimit};
 use skiff_node_agent::devices::Device;
 
-/// Flags of `dev` and `agent`.
+/// Flags shared by `dev` and `agent`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GrantArgs {
-    /// How many processes and threads each container of a pod may have; -1 for no limit
+    /// Maximum number of processes and threads per container; -1 for no limit
     #[arg(
         long,
         default_value_t,
@@ -16,8 +16,7 @@ pub(crate) struct GrantArgs {
         allow_hyphen_values = true
     )]
     pub pod_pids_limit: PidsLimit,
-    /// Kernel settings that pods may change beside the safe ones, as net.core.somaxconn or net.*; may
-    /// be repeated
+    /// Unsafe sysctls that pods may set, such as net.core.somaxconn or net.*; may be repeated
     #[arg(
         long,
         value_name = "NAME",
@@ -25,8 +24,8 @@ pub(crate) struct GrantArgs {
         value_delimiter = ','
     )]
     pub allowed_unsafe_sysctls: Vec<String>,
-    /// A device for pods that ask for one of that name, as example.com/camera=/dev/video0 or
-    /// nvidia.com/gpu=gpu:0; may be repeated
+    /// Offer a device to pods as a resource, such as example.com/camera=/dev/video0 or nvidia.com/gpu=gpu:0; may be
+    /// repeated
     #[arg(
         long = "device",
         value_name = "NAME=DEVICE",

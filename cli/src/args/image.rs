@@ -1,26 +1,26 @@
-//! `skiff image`: images on their way to the nodes.
+//! Arguments of `skiff image`.
 
 use clap::{Args, Subcommand};
 
 use super::process::docker_host;
 
-/// The verbs about images.
+/// Subcommands of `skiff image`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum ImageCommand {
-    /// Bring an image of this machine to the nodes, without a registry
+    /// Copy a local image to the nodes, without a registry
     Load(LoadArgs),
 }
 
-/// `skiff image load`.
+/// Arguments of `skiff image load`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LoadArgs {
-    /// A file that `docker save` made, - for standard input, or the name of an image that Docker has here
+    /// Archive from `docker save`, - for standard input, or the name of a local Docker image
     #[arg(value_name = "FILE|NAME")]
     pub image: String,
-    /// Only to this node; may be repeated [default: all that are ready]
+    /// Node to load the image onto; may be repeated [default: all ready nodes]
     #[arg(long = "node", value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// The Docker Engine that has the image
+    /// Docker daemon to read the image from
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }

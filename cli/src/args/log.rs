@@ -1,12 +1,12 @@
-//! What the long-running commands log.
+//! Logging flags of the long-running commands.
 
 use clap::Args;
 use tracing_subscriber::EnvFilter;
 
-/// Flags of all commands that run until they are stopped.
+/// Logging flags shared by all long-running commands.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct LogArgs {
-    /// What is logged: error, warn, info, debug, trace or off; of a part alone: warn,skiff_network=debug
+    /// Log level: error, warn, info, debug, trace or off; can be set per module, as in warn,skiff_network=debug
     #[arg(long, value_name = "FILTER", env = "SKIFF_LOG", value_parser = filter)]
     pub log: Option<String>,
     /// Log as JSON, one object per line
@@ -15,7 +15,7 @@ pub(crate) struct LogArgs {
 }
 
 impl LogArgs {
-    /// The same for commands that have no such flags.
+    /// Reads the filter from `SKIFF_LOG`, for commands that have no logging flags.
     pub(crate) fn from_env() -> Self {
         let wanted = std::env::var("SKIFF_LOG").ok();
         Self {
@@ -25,11 +25,11 @@ impl LogArgs {
     }
 }
 
-/// The words that stand for a level.
+/// The valid log level names.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// Checks a filter in the syntax of tracing's, where a word alone may also be a part of the program: a
-/// level that is misspelt would silence everything.
+/// Validates a `tracing` filter. `tracing` reads an unknown bare word as a module name, so a misspelled level would
+/// disable all logging. Bare words must therefore be levels or start with `skiff`.
 fn filter(text: &str) -> Result<String, String> {
     let words = text.split(',').map(str::trim);
     let odd = words.filter(|word| !word.is_empty() && !word.contains(['=', '[']));
@@ -38,7 +38,7 @@ fn filter(text: &str) -> Result<String, String> {
         .into_iter()
         .find(|word| !is_level(word) && !word.starts_with("skiff"))
     {
-        return Err(format!("{word:?} is none of {}", LEVELS.join(", ")));
+        return Err(format!("{word:?} is not one of {}", LEVELS.join(", ")));
     }
     let parsed = EnvFilter::try_new(text);
     parsed

@@ -1,46 +1,46 @@
-//! `skiff node`: what is done about one machine.
+//! Arguments of `skiff node`.
 
 use clap::{Args, Subcommand};
 
 use super::process::docker_host;
 
-/// The verbs about nodes.
+/// Subcommands of `skiff node`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Remove a node and lock its machine out; says first what becomes of its pods
+    /// Remove a node and revoke its credentials; first shows what will happen to its pods
     Remove(RemoveNodeArgs),
-    /// Remove what agents that are gone for good have left on this machine
+    /// Remove what permanently stopped agents have left on this machine
     ///
-    /// That is containers and networks of the Docker Engine, packet rules, routes, and the process that
-    /// answers names. What is there is shown first. Nothing that a running agent uses is touched.
+    /// Removes Docker containers and networks, nftables rules, routes and the DNS server. Lists them first. Resources
+    /// that a running agent uses are never removed.
     Clean(CleanArgs),
 }
 
-/// `skiff node clean`.
+/// Arguments of `skiff node clean`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CleanArgs {
-    /// Remove it without asking
+    /// Do not ask for confirmation
     #[arg(short, long)]
     pub yes: bool,
-    /// Remove also what agents have left that are stopped and could start again
+    /// Also remove the leftovers of stopped agents that could be restarted
     #[arg(long)]
     pub all: bool,
-    /// Only what is left of this cluster, by the name that is shown: skiff-a1b2c3; with --all also what
-    /// nobody knows the agent of
+    /// Only remove leftovers of this cluster, named as in the listing (skiff-a1b2c3); with --all, also leftovers whose
+    /// agent is unknown
     #[arg(long, value_name = "NAME")]
     pub instance: Option<String>,
-    /// The Docker Engine to look at, beside those that agents of this machine have used
+    /// Docker daemon to check, in addition to those that agents on this machine have used
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
 }
 
-/// `skiff node remove`.
+/// Arguments of `skiff node remove`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RemoveNodeArgs {
-    /// The node's name
+    /// Name of the node
     #[arg(value_name = "NODE")]
     pub node: String,
-    /// Do it; without this, only say what would happen
+    /// Remove the node; without this flag, only show what would happen
     #[arg(long)]
     pub yes: bool,
 }

@@ -1,5 +1,4 @@
-//! The commands that run until they are stopped: `dev`, `server`, `agent`, and `dns`, which agents
-//! start.
+//! Arguments of the long-running commands: `dev`, `server`, `agent`, and `dns` (which the agent starts).
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -16,54 +15,54 @@ use skiff_node_agent::images::Thresholds;
 use super::{AccessArgs, GatewayArgs, GrantArgs, LogArgs, parse_duration};
 use skiff_network::routes::Mode;
 
-/// `skiff dev`.
+/// Arguments of `skiff dev`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
-    /// How many nodes to run on this machine's Docker Engine
+    /// Number of nodes to run on this machine's Docker daemon
     #[arg(long, default_value_t = 1, value_name = "N", env = "SKIFF_NODES",
         value_parser = clap::value_parser!(u16).range(1..=64))]
     pub nodes: u16,
-    /// Where the state is kept; ./.skiff if it exists, else ~/.skiff
+    /// Directory for the cluster's state [default: ./.skiff if it exists, otherwise ~/.skiff]
     #[arg(long, value_name = "DIR", env = "SKIFF_DATA_DIR")]
     pub data_dir: Option<PathBuf>,
-    /// The address of the API [default: 127.0.0.1:6443, or the next free port]
+    /// Address that the API listens on [default: 127.0.0.1:6443, or the next free port]
     #[arg(long, value_name = "ADDR:PORT", env = "SKIFF_LISTEN")]
     pub listen: Option<SocketAddr>,
-    /// Leave the containers running at the end, for the next start with this data directory
+    /// Leave the containers running on exit; the next start with this data directory reuses them
     #[arg(long, env = "SKIFF_KEEP")]
     pub keep: bool,
-    /// The Docker Engine that runs the containers
+    /// Docker daemon that runs the containers
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
-    /// What pods may have of the machine.
+    /// Flags for the host resources that pods may use.
     #[command(flatten)]
     pub grants: GrantArgs,
-    /// How pods reach those of other nodes: auto, direct (routes) or vxlan
+    /// How pod traffic travels between nodes: auto, direct (plain routes) or vxlan
     #[arg(long, default_value_t = Mode::Auto, value_name = "MODE", env = "SKIFF_NETWORK")]
     pub network: Mode,
     /// Manifests to apply once the API is up; may be repeated
     #[arg(long, value_name = "FILE", num_args = 1.., env = "SKIFF_APPLY", value_delimiter = ',')]
     pub apply: Vec<PathBuf>,
-    /// The gateway, if it runs one.
+    /// Gateway flags.
     #[command(flatten)]
     pub gateway: GatewayArgs,
-    /// The addresses of pods; decided when the cluster is made [default: 10.42.0.0/16, or the next
-    /// range that this machine does not use]
+    /// IP range for pods; fixed when the cluster is created [default: 10.42.0.0/16, or the next range not in use on
+    /// this machine]
     #[arg(long, value_name = "CIDR", env = "SKIFF_POD_CIDR")]
     pub pod_cidr: Option<Range>,
-    /// The addresses of services; decided when the cluster is made [default: 10.43.0.0/16, or
-    /// the next range that this machine does not use]
+    /// IP range for Services; fixed when the cluster is created [default: 10.43.0.0/16, or the next range not in use on
+    /// this machine]
     #[arg(long, value_name = "CIDR", env = "SKIFF_SERVICE_CIDR")]
     pub service_cidr: Option<Range>,
-    /// Logins and the audit log.
+    /// OIDC and audit log flags.
     #[command(flatten)]
     pub access: Box<AccessArgs>,
-    /// What it logs.
+    /// Logging flags.
     #[command(flatten)]
     pub log: LogArgs,
 }
 
-/// The Engine that `docker` itself would ask.
+/// The Docker address that the `docker` CLI would use: `$DOCKER_HOST`, or the default socket.
 pub(super) fn docker_host() -> String {
     let named = std::env::var("DOCKER_HOST")
         .ok()
@@ -71,13 +70,13 @@ pub(super) fn docker_host() -> String {
     named.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
 }
 
-/// How `server` and `agent` get the token with which they join.
+/// Join token flags of `server` and `agent`.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TokenArgs {
-    /// The file with the token for joining, as `skiff token create` prints it; needed at the first start
+    /// File containing a join token from `skiff token create`; needed only at the first start
     #[arg(long, value_name = "FILE", env = "SKIFF_TOKEN_FILE")]
     pub token_file: Option<PathBuf>,
-    /// The token itself; everybody on this machine can read it on a command line
+    /// Join token; prefer --token-file, because all users of this machine can read a command line
     #[arg(
         long,
         value_name = "TOKEN",
@@ -87,13 +86,13 @@ pub(crate) struct TokenArgs {
     pub token: Option<String>,
 }
 
-/// `skiff server`.
+/// Arguments of `skiff server`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ServerArgs {
-    /// Where the state and the keys are kept
+    /// Directory for the cluster's state and keys
     #[arg(long, value_name = "DIR", env = "SKIFF_DATA_DIR")]
     pub data_dir: PathBuf,
-    /// The address to listen on
+    /// Address that the API listens on
     #[arg(
         long,
         default_value = "0.0.0.0:6443",
@@ -101,51 +100,51 @@ pub(crate) struct ServerArgs {
         env = "SKIFF_LISTEN"
     )]
     pub listen: SocketAddr,
-    /// The address that others reach this server at, HOST:PORT
+    /// Address at which other servers, agents and clients reach this server
     #[arg(long, value_name = "HOST:PORT", env = "SKIFF_ADVERTISE")]
     pub advertise: Option<String>,
-    /// Its name among the servers; the host's name if absent
+    /// Name of this server [default: the hostname]
     #[arg(long, value_name = "NAME", env = "SKIFF_NAME")]
     pub name: Option<String>,
-    /// A server of the cluster to join, https://HOST:PORT[,…]; not needed again after the first start
+    /// Join an existing cluster through these servers, https://HOST:PORT[,…]; needed only at the first start
     #[arg(long, value_name = "URL", value_delimiter = ',', env = "SKIFF_JOIN")]
     pub join: Vec<String>,
-    /// The token for joining.
+    /// Join token flags.
     #[command(flatten)]
     pub token: TokenArgs,
-    /// The gateway, if it runs one.
+    /// Gateway flags.
     #[command(flatten)]
     pub gateway: GatewayArgs,
-    /// The addresses of pods; decided when the cluster is made [default: 10.42.0.0/16, or the next
-    /// range that this machine does not use]
+    /// IP range for pods; fixed when the cluster is created [default: 10.42.0.0/16, or the next range not in use on
+    /// this machine]
     #[arg(long, value_name = "CIDR", env = "SKIFF_POD_CIDR")]
     pub pod_cidr: Option<Range>,
-    /// The addresses of services; decided when the cluster is made [default: 10.43.0.0/16, or
-    /// the next range that this machine does not use]
+    /// IP range for Services; fixed when the cluster is created [default: 10.43.0.0/16, or the next range not in use on
+    /// this machine]
     #[arg(long, value_name = "CIDR", env = "SKIFF_SERVICE_CIDR")]
     pub service_cidr: Option<Range>,
-    /// The file with the key that encrypts what is kept; one in the data directory if absent
+    /// File with the key that encrypts the state on disk [default: a file in the data directory]
     #[arg(long, value_name = "FILE", env = "SKIFF_STORAGE_KEY_FILE")]
     pub storage_key_file: Option<PathBuf>,
-    /// How long the certificates of nodes live; for tests
+    /// Lifetime of node certificates (for tests)
     #[arg(long, hide = true, value_name = "DURATION", value_parser = parse_duration)]
     pub node_certificate_life: Option<Duration>,
-    /// What pods may ask for in namespaces without a label: privileged, baseline or restricted; kept for
-    /// the whole cluster [default: privileged]
+    /// Pod Security level of namespaces that have no level label: privileged, baseline or restricted; stored for the
+    /// whole cluster [default: privileged]
     #[arg(long, value_name = "LEVEL", env = "SKIFF_POD_SECURITY")]
     pub pod_security: Option<Level>,
-    /// Logins and the audit log.
+    /// OIDC and audit log flags.
     #[command(flatten)]
     pub access: Box<AccessArgs>,
-    /// What it logs.
+    /// Logging flags.
     #[command(flatten)]
     pub log: LogArgs,
 }
 
-/// `skiff agent`. The servers are `--server` of the connection.
+/// Arguments of `skiff agent`. Its `--server` flag has the same name as the global connection flag.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AgentArgs {
-    /// The servers, https://HOST:PORT[,…]
+    /// Server URLs, https://HOST:PORT[,…]
     #[arg(
         long,
         required = true,
@@ -154,33 +153,33 @@ pub(crate) struct AgentArgs {
         env = "SKIFF_SERVER"
     )]
     pub server: Vec<Server>,
-    /// The token for joining.
+    /// Join token flags.
     #[command(flatten)]
     pub token: TokenArgs,
-    /// Where the node's certificate and the pods' files are kept
+    /// Directory for the node's certificate and the pods' files
     #[arg(long, value_name = "DIR", env = "SKIFF_DATA_DIR")]
     pub data_dir: PathBuf,
-    /// The node's name; the host's name if absent
+    /// Name of this node [default: the hostname]
     #[arg(long, value_name = "NODE", env = "SKIFF_NAME")]
     pub name: Option<String>,
-    /// The node's address; that of the route to the servers if absent
+    /// IP address of this node [default: the source address of the route to the servers]
     #[arg(long, value_name = "IP", env = "SKIFF_NODE_IP")]
     pub node_ip: Option<IpAddr>,
-    /// The Docker Engine that runs the containers
+    /// Docker daemon that runs the containers
     #[arg(long, default_value_t = docker_host(), value_name = "URL", env = "SKIFF_DOCKER_HOST")]
     pub docker_host: String,
-    /// What pods may have of the machine.
+    /// Flags for the host resources that pods may use.
     #[command(flatten)]
     pub grants: GrantArgs,
-    /// How full the disk may be with images, in percent, before unused ones are removed; 100 for any
+    /// Disk usage (%) at which unused images are removed; 100 turns it off
     #[arg(long, default_value_t = Thresholds::default().high, value_name = "PERCENT",
         env = "SKIFF_IMAGE_GC_HIGH_THRESHOLD", value_parser = clap::value_parser!(u64).range(..=100))]
     pub image_gc_high_threshold: u64,
-    /// Down to how many percent of the disk unused images are removed
+    /// Disk usage (%) at which the removal of unused images stops
     #[arg(long, default_value_t = Thresholds::default().low, value_name = "PERCENT",
         env = "SKIFF_IMAGE_GC_LOW_THRESHOLD", value_parser = clap::value_parser!(u64).range(..=100))]
     pub image_gc_low_threshold: u64,
-    /// The file that names the servers for names outside the cluster
+    /// File that lists the upstream DNS servers for names outside the cluster
     #[arg(
         long,
         default_value = RESOLV_CONF,
@@ -188,44 +187,44 @@ pub(crate) struct AgentArgs {
         env = "SKIFF_RESOLV_CONF"
     )]
     pub resolv_conf: PathBuf,
-    /// How pods reach those of other nodes: auto, direct (routes) or vxlan
+    /// How pod traffic travels between nodes: auto, direct (plain routes) or vxlan
     #[arg(long, default_value_t = Mode::Auto, value_name = "MODE", env = "SKIFF_NETWORK")]
     pub network: Mode,
-    /// How long to wait before replacing this node's pods after the agent stops; 0 turns it off
+    /// How long to wait before replacing this node's pods after the agent stops; 0 turns the wait off
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration,
         env = "SKIFF_RESTART_GRACE")]
     pub restart_grace: Duration,
-    /// Labels of the node, KEY=VALUE; may be repeated
+    /// Label to set on the node; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", env = "SKIFF_LABEL", value_delimiter = ',',
         value_parser = parse_label)]
     pub labels: Vec<(String, String)>,
-    /// The gateway, if it runs one.
+    /// Gateway flags.
     #[command(flatten)]
     pub gateway: GatewayArgs,
-    /// What it logs.
+    /// Logging flags.
     #[command(flatten)]
     pub log: LogArgs,
 }
 
-/// `skiff dns`, which agents start.
+/// Arguments of `skiff dns`, which the agent starts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DnsArgs {
-    /// The address to answer at
+    /// Address to serve DNS on
     #[arg(long, value_name = "ADDR:PORT")]
     pub listen: SocketAddr,
-    /// Where the agent finds this process
+    /// Directory through which the agent finds this process
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
-    /// The cluster's domain
+    /// DNS domain of the cluster
     #[arg(long, value_name = "DOMAIN")]
     pub cluster_domain: String,
-    /// A range of addresses of services or pods; may be repeated
+    /// IP range of Services or pods; may be repeated
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     pub range: Vec<Cidr>,
-    /// The file that names the servers for all other names
+    /// File that lists the upstream DNS servers for names outside the cluster
     #[arg(long, value_name = "FILE")]
     pub resolv_conf: PathBuf,
-    /// What it logs.
+    /// Logging flags.
     #[command(flatten)]
     pub log: LogArgs,
 }

@@ -1,4 +1,4 @@
-//! The verbs that change nothing.
+//! Arguments of the read-only commands.
 
 use std::time::Duration;
 
@@ -6,52 +6,53 @@ use clap::{Args, ValueEnum};
 
 use super::parse_duration;
 
-/// Which objects of which kinds.
+/// Arguments that select objects by type, name or label.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Selection {
-    /// TYPE[,TYPE…] [NAME…], or TYPE/NAME…; `all` for the usual types
+    /// Objects as TYPE[,TYPE…] [NAME…] or TYPE/NAME…; `all` selects the common types
     #[arg(value_name = "TYPE", required = true)]
     pub resources: Vec<String>,
-    /// Only objects with these labels: app=web,tier!=db,env in (a,b)
+    /// Label selector, such as app=web,tier!=db,env in (a,b)
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
 }
 
-/// `skiff get`.
+/// Arguments of `skiff get`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GetArgs {
     #[command(flatten)]
     pub selection: Selection,
-    /// Of all namespaces
+    /// List objects in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Only objects with these field values: status.phase=Running,spec.nodeName!=n1
+    /// Field selector, such as status.phase=Running,spec.nodeName!=n1
     #[arg(long, value_name = "FIELDS")]
     pub field_selector: Option<String>,
-    /// json, yaml, wide, name, jsonpath={.items[*].metadata.name}, go-template={{.kind}} or custom-columns=NAME:.metadata.name
+    /// Output format: json, yaml, wide, name, jsonpath={.items[*].metadata.name}, go-template={{.kind}} or
+    /// custom-columns=NAME:.metadata.name
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<OutputFormat>,
-    /// In the order of a field: .metadata.creationTimestamp
+    /// Sort by a field, such as .metadata.creationTimestamp
     #[arg(long, value_name = "PATH")]
     pub sort_by: Option<String>,
-    /// Go on showing changes
+    /// After listing, watch for changes
     #[arg(short, long)]
     pub watch: bool,
-    /// Without the line of headings
+    /// Do not print column headers
     #[arg(long)]
     pub no_headers: bool,
-    /// With the labels in a last column
+    /// Show labels in the last column
     #[arg(long)]
     pub show_labels: bool,
-    /// With which client owns which fields, in JSON and YAML
+    /// Include managedFields in JSON and YAML output
     #[arg(long)]
     pub show_managed_fields: bool,
-    /// No error if an object named does not exist
+    /// Do not fail if a named object does not exist
     #[arg(long)]
     pub ignore_not_found: bool,
 }
 
-/// How objects are printed.
+/// The values of `skiff get --output`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum OutputFormat {
     Json,
@@ -77,116 +78,116 @@ impl std::str::FromStr for OutputFormat {
                 Some(("go-template", template)) => Ok(Self::GoTemplate(template.to_owned())),
                 Some(("custom-columns", columns)) => Ok(Self::Columns(columns.to_owned())),
                 Some(_) | None => Err(format!(
-                    "no output format {text:?}; use json, yaml, wide, name, jsonpath=TEMPLATE, go-template=TEMPLATE or \
-                     custom-columns=HEADING:PATH"
+                    "unknown output format {text:?}; use json, yaml, wide, name, jsonpath=TEMPLATE, \
+                         go-template=TEMPLATE or custom-columns=HEADING:PATH"
                 )),
             },
         }
     }
 }
 
-/// `skiff describe`.
+/// Arguments of `skiff describe`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DescribeArgs {
     #[command(flatten)]
     pub selection: Selection,
-    /// Of all namespaces
+    /// Describe objects in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
 }
 
-/// `skiff explain`.
+/// Arguments of `skiff explain`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ExplainArgs {
-    /// A type, and perhaps a path in it: pods.spec.containers
+    /// Resource type with an optional field path, such as pods.spec.containers
     #[arg(value_name = "TYPE[.FIELD…]")]
     pub path: String,
-    /// With the fields of the fields
+    /// Also show all nested fields
     #[arg(long)]
     pub recursive: bool,
 }
 
-/// `skiff logs`.
+/// Arguments of `skiff logs`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// POD, pod/POD, deploy/NAME or another TYPE/NAME that has pods; then perhaps a container
+    /// POD, pod/POD, or a TYPE/NAME that has pods (such as deploy/NAME), optionally followed by a container name
     #[arg(value_name = "POD", num_args = 0..=2, required_unless_present = "selector")]
     pub target: Vec<String>,
-    /// Pods with these labels
+    /// Select pods by label
     #[arg(short = 'l', long, value_name = "LABELS", conflicts_with = "target")]
     pub selector: Option<String>,
-    /// The container; else the annotation kubectl.kubernetes.io/default-container, else the first
+    /// Container name [default: from the kubectl.kubernetes.io/default-container annotation, or the first container]
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<String>,
-    /// All containers of the pods
+    /// Show the logs of all containers in the pods
     #[arg(long, conflicts_with = "container")]
     pub all_containers: bool,
-    /// Go on showing new lines
+    /// Stream new lines as they are written
     #[arg(short, long)]
     pub follow: bool,
-    /// Of the container's previous life
+    /// Show the logs of the container's previous run
     #[arg(short, long)]
     pub previous: bool,
-    /// Only this many lines at the end; all if absent, 10 with --selector
+    /// Number of most recent lines to show [default: all, or 10 with --selector]
     #[arg(long, value_name = "LINES")]
     pub tail: Option<i64>,
-    /// Only lines newer than this: 30s, 5m, 1h
+    /// Only show lines newer than this, such as 30s, 5m or 1h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub since: Option<Duration>,
-    /// Each line with its time
+    /// Prefix each line with its timestamp
     #[arg(long)]
     pub timestamps: bool,
-    /// Each line with its pod and container
+    /// Prefix each line with its pod and container
     #[arg(long)]
     pub prefix: bool,
 }
 
-/// `skiff events`.
+/// Arguments of `skiff events`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct EventsArgs {
-    /// Of all namespaces
+    /// List events in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Only about this object, TYPE/NAME
+    /// Only show events of this object
     #[arg(long = "for", value_name = "TYPE/NAME")]
     pub about: Option<String>,
-    /// Only of these types: Normal, Warning
+    /// Only show events of these types: Normal, Warning
     #[arg(long, value_name = "TYPES", value_delimiter = ',')]
     pub types: Vec<String>,
-    /// Go on showing new events
+    /// After listing, watch for new events
     #[arg(short, long)]
     pub watch: bool,
 }
 
-/// `skiff wait`.
+/// Arguments of `skiff wait`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     pub selection: Selection,
-    /// condition=NAME[=VALUE], delete, or jsonpath=PATH[=VALUE]
-    #[arg(long = "for", value_name = "FACT", required = true)]
+    /// What to wait for: condition=NAME[=VALUE], delete, or jsonpath=PATH[=VALUE]
+    #[arg(long = "for", value_name = "CONDITION", required = true)]
     pub fact: String,
-    /// All objects of the types
+    /// Wait for all objects of the given types
     #[arg(long, conflicts_with = "selector")]
     pub all: bool,
-    /// How long to wait at most; 0 looks once, -1 waits without end
+    /// Maximum time to wait; 0 checks once, -1 waits for up to a week
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration,
         allow_hyphen_values = true)]
     pub timeout: Duration,
 }
 
-/// `skiff version`.
+/// Arguments of `skiff version`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct VersionArgs {
-    /// Only of this program; asks no server
+    /// Show only the client version, without contacting a server
     #[arg(long)]
     pub client: bool,
-    /// json or yaml
+    /// Output format [default: plain text]
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<VersionFormat>,
 }
 
-/// The forms of `skiff version -o`.
+/// Machine-readable output formats of `version`, `cluster status` and `gateway`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum VersionFormat {
     Json,

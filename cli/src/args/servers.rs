@@ -1,4 +1,4 @@
-//! `skiff cluster` for the servers: who they are, who comes, who goes, who leads.
+//! Arguments of the `skiff cluster` commands for membership, leadership and CA rotation.
 
 use std::path::PathBuf;
 
@@ -6,57 +6,57 @@ use clap::Args;
 
 use super::VersionFormat;
 
-/// `skiff cluster status`.
+/// Arguments of `skiff cluster status`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClusterStatusArgs {
-    /// json or yaml, instead of a table
+    /// Output format [default: a table]
     #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<VersionFormat>,
 }
 
-/// `skiff cluster add`.
+/// Arguments of `skiff cluster add`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AddArgs {
-    /// The new server's name; its host's name if absent
+    /// Name of the new server [default: its hostname]
     #[arg(value_name = "NAME")]
     pub name: Option<String>,
-    /// Where the new server keeps its state
+    /// Data directory of the new server
     #[arg(long, value_name = "DIR", default_value = "/var/lib/skiff")]
     pub data_dir: PathBuf,
-    /// The address that others reach the new server at; its own address if absent
+    /// Address at which the cluster reaches the new server [default: that machine's own address]
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
 }
 
-/// `skiff cluster remove` and `skiff cluster promote`.
+/// Arguments of `skiff cluster remove` and `skiff cluster promote`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct MemberArgs {
-    /// The server's name or id, as `skiff cluster status` shows them
+    /// Name or ID of the server, as shown by `skiff cluster status`
     #[arg(value_name = "SERVER")]
     pub member: String,
-    /// Do it even if writes may have to wait afterwards
+    /// Proceed even if the cluster may lose quorum, which blocks writes
     #[arg(long)]
     pub force: bool,
 }
 
-/// `skiff cluster transfer`.
+/// Arguments of `skiff cluster transfer`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TransferArgs {
-    /// The server that is to lead, by name or id; the one that is furthest if absent
+    /// Name or ID of the new leader [default: the most up-to-date server]
     #[arg(long, value_name = "SERVER")]
     pub to: Option<String>,
 }
 
-/// `skiff cluster rotate-ca`.
+/// Arguments of `skiff cluster rotate-ca`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RotateArgs {
-    /// Only show how far it is, and who still depends on the old CA
+    /// Only show the rotation's progress and what still depends on the old CA
     #[arg(long, conflicts_with = "finish")]
     pub status: bool,
-    /// Let the servers use the new CA, and then trust the old one no more
+    /// Switch the servers to the new CA, then stop trusting the old one
     #[arg(long)]
     pub finish: bool,
-    /// Finish although some nodes have no certificate of the new CA: they need a new token then
+    /// Finish even if some nodes have no certificate from the new CA; those nodes then need a new join token
     #[arg(long, requires = "finish")]
     pub force: bool,
 }

@@ -1,4 +1,4 @@
-//! The arguments of the verbs that connect to a pod. The flags are kubectl's.
+//! Arguments of the commands that connect to a pod. The flags match kubectl's.
 
 use std::time::Duration;
 
@@ -6,26 +6,26 @@ use clap::{ArgAction, Args, ValueEnum};
 
 use super::parse_duration;
 
-/// Which pod.
+/// Arguments that select a pod.
 #[derive(Debug, Args)]
 pub(crate) struct PodArgs {
-    /// A pod, or a workload or service whose pod is taken: POD, deploy/NAME, svc/NAME
+    /// Pod name, or a workload or Service to pick a pod from: POD, deploy/NAME, svc/NAME
     pub pod: String,
-    /// How long to wait for a workload or service to have a running pod
+    /// How long to wait for the workload or Service to have a running pod
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse_duration)]
     pub pod_running_timeout: Duration,
 }
 
-/// Which streams of which container.
+/// Flags that select a container and the standard streams to connect.
 #[derive(Debug, Args)]
 pub(crate) struct StdioArgs {
-    /// The container
+    /// Container name
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<String>,
     /// Pass standard input to the container
     #[arg(short = 'i', long)]
     pub stdin: bool,
-    /// Standard input is a terminal
+    /// Treat standard input as a terminal (TTY)
     #[arg(short, long, requires = "stdin")]
     pub tty: bool,
     /// Print only the container's output
@@ -33,7 +33,7 @@ pub(crate) struct StdioArgs {
     pub quiet: bool,
 }
 
-/// `skiff attach`.
+/// Arguments of `skiff attach`.
 #[derive(Debug, Args)]
 pub(crate) struct AttachArgs {
     #[command(flatten)]
@@ -42,94 +42,94 @@ pub(crate) struct AttachArgs {
     pub stdio: StdioArgs,
 }
 
-/// `skiff exec`.
+/// Arguments of `skiff exec`.
 #[derive(Debug, Args)]
 pub(crate) struct ExecArgs {
     #[command(flatten)]
     pub to: AttachArgs,
-    /// The program and its arguments
+    /// Command to run, with its arguments
     #[arg(last = true, required = true)]
     pub command: Vec<String>,
 }
 
-/// `skiff cp`.
+/// Arguments of `skiff cp`.
 #[derive(Debug, Args)]
 pub(crate) struct CopyArgs {
-    /// A file or folder: PATH, POD:PATH or NAMESPACE/POD:PATH
+    /// Source file or directory: PATH, POD:PATH or NAMESPACE/POD:PATH
     pub from: String,
-    /// The name of the copy, or an existing folder to put it in
+    /// Destination path, or an existing directory to copy into
     pub to: String,
-    /// The container; it needs the program tar
+    /// Container name; the container must have `tar`
     #[arg(short, long, value_name = "NAME")]
     pub container: Option<String>,
-    /// Do not keep owners and permissions in the container
+    /// Do not preserve owners and permissions when copying into the container
     #[arg(long)]
     pub no_preserve: bool,
 }
 
-/// `skiff port-forward`.
+/// Arguments of `skiff port-forward`.
 #[derive(Debug, Args)]
 pub(crate) struct ForwardArgs {
     #[command(flatten)]
     pub pod: PodArgs,
-    /// PORT, LOCAL:PORT, or :PORT for any free local port; PORT is a number or a name
+    /// Ports to forward: PORT, LOCAL:PORT, or :PORT for any free local port; PORT is a number or a name
     #[arg(required = true)]
     pub ports: Vec<String>,
-    /// The addresses to listen on
+    /// Local addresses to listen on
     #[arg(long, value_delimiter = ',', default_value = "localhost")]
     pub address: Vec<String>,
 }
 
-/// `skiff debug`.
+/// Arguments of `skiff debug`.
 #[derive(Debug, Args)]
 pub(crate) struct DebugArgs {
     #[command(flatten)]
     pub pod: PodArgs,
     #[command(flatten)]
     pub stdio: StdioArgs,
-    /// The image of the debugging container
+    /// Image of the debug container
     #[arg(long, required_unless_present = "copy_to")]
     pub image: Option<String>,
-    /// When the image is fetched
+    /// Image pull policy of the debug container
     #[arg(long, value_name = "POLICY", value_parser = ["Always", "IfNotPresent", "Never"])]
     pub image_pull_policy: Option<String>,
-    /// Variables of the debugging container
+    /// Environment variables of the debug container
     #[arg(long, value_name = "NAME=VALUE", value_delimiter = ',', value_parser = pair)]
     pub env: Vec<(String, String)>,
-    /// The rights of the debugging container
+    /// Security profile of the debug container
     #[arg(long, value_enum, default_value = "general")]
     pub profile: Profile,
-    /// The container whose processes are seen
+    /// Container whose processes the debug container can see
     #[arg(long, value_name = "NAME", conflicts_with = "copy_to")]
     pub target: Option<String>,
-    /// Attach to the debugging container; the default with -i
+    /// Attach to the debug container [default: true with -i]
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub attach: Option<bool>,
     /// Pass the command as arguments to the image's entrypoint
     #[arg(long)]
     pub arguments_only: bool,
-    /// Debug a copy of the pod, without its labels, annotations and probes
+    /// Debug a copy of the pod with this name; the copy has no labels, annotations or probes
     #[arg(long, value_name = "NAME")]
     pub copy_to: Option<String>,
-    /// Other images in the copy; * names all containers
+    /// Change container images in the copy; * selects all containers
     #[arg(long, value_name = "NAME=IMAGE", value_delimiter = ',', value_parser = pair, requires = "copy_to")]
     pub set_image: Vec<(String, String)>,
-    /// Whether the containers of the copy see each other's processes
+    /// Share one process namespace among the containers of the copy
     #[arg(long, action = ArgAction::Set, default_value = "true", requires = "copy_to")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub share_processes: bool,
-    /// Run the copy on the node of the pod
+    /// Run the copy on the same node as the original pod
     #[arg(long, requires = "copy_to")]
     pub same_node: bool,
-    /// Delete the pod once the copy is made
+    /// Delete the original pod after creating the copy
     #[arg(long, requires = "copy_to")]
     pub replace: bool,
-    /// The program and its arguments
+    /// Command to run, with its arguments
     #[arg(last = true)]
     pub command: Vec<String>,
 }
 
-/// The rights of a debugging container.
+/// The security profile of a debug container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Profile {
     General,
@@ -140,6 +140,6 @@ pub(crate) enum Profile {
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("a = is missing")?;
+    let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
 }

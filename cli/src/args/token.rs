@@ -1,4 +1,4 @@
-//! `skiff token`: the tokens with which agents and servers join.
+//! Arguments of `skiff token`, which manages join tokens for agents and servers.
 
 use std::time::Duration;
 
@@ -6,35 +6,35 @@ use clap::{Args, Subcommand};
 
 use super::parse_duration;
 
-/// The verbs about join tokens.
+/// Subcommands of `skiff token`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum TokenCommand {
-    /// Make a token and print it; it lets machines in as nodes
+    /// Create and print a join token, with which machines join as nodes
     Create(CreateTokenArgs),
-    /// Show the tokens that there are
+    /// List join tokens
     List,
-    /// Make a token worthless
+    /// Revoke a join token
     Revoke(RevokeTokenArgs),
 }
 
-/// `skiff token create`.
+/// Arguments of `skiff token create`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CreateTokenArgs {
-    /// How long it is good; 0 is without end
+    /// How long the token is valid; 0 means it never expires
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
     pub ttl: Duration,
-    /// Make one for a server: whoever has it gets the keys of the cluster
+    /// Create a token for a server; anyone with it can obtain the cluster's keys
     #[arg(long)]
     pub for_server: bool,
-    /// What it is for; `skiff token list` shows it
+    /// Description to show in `skiff token list`
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub description: String,
 }
 
-/// `skiff token revoke`.
+/// Arguments of `skiff token revoke`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RevokeTokenArgs {
-    /// Its id, as `skiff token list` shows it, or the whole token
+    /// Token ID as shown by `skiff token list`, or the full token
     #[arg(value_name = "ID", required = true)]
     pub ids: Vec<String>,
 }

@@ -2,70 +2,71 @@
 
 use clap::{Args, ValueEnum};
 
-/// `skiff top`.
+/// Arguments of `skiff top`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TopArgs {
-    /// pods or nodes
+    /// Resource type: pods or nodes
     #[arg(value_name = "TYPE")]
     pub kind: String,
-    /// Only this one
+    /// Show only the pod or node with this name
     #[arg(conflicts_with_all = ["selector", "all_namespaces"])]
     pub name: Option<String>,
-    /// Only those with these labels
+    /// Label selector
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     pub selector: Option<String>,
-    /// The pods of all namespaces
+    /// Show pods in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// A row for each container
+    /// Show one row per container
     #[arg(long)]
     pub containers: bool,
-    /// The largest first
+    /// Sort by this resource, highest usage first
     #[arg(long, value_name = "RESOURCE")]
     pub sort_by: Option<SortBy>,
-    /// Leave out the headings
+    /// Do not print column headers
     #[arg(long)]
     pub no_headers: bool,
 }
 
-/// The order of `skiff top`.
+/// The resource by which `skiff top` sorts.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum SortBy {
     Cpu,
     Memory,
 }
 
-/// `skiff autoscale`.
+/// Arguments of `skiff autoscale`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AutoscaleArgs {
-    /// TYPE NAME or TYPE/NAME
+    /// Workload as TYPE NAME or TYPE/NAME
     #[arg(required = true, num_args = 1..=2, value_name = "TYPE/NAME")]
     pub object: Vec<String>,
-    /// The fewest replicas
+    /// Minimum number of replicas
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub min: u32,
-    /// The most replicas
+    /// Maximum number of replicas
     #[arg(long, value_name = "N")]
     pub max: u32,
-    /// CPU for each pod: 70% of its request, or 500m; 80% if no target is given
+    /// Target CPU usage per pod, as a share of its request (70%) or a quantity (500m) [default: 80% if no other target
+    /// is set]
     #[arg(long, value_name = "TARGET")]
     pub cpu: Option<String>,
-    /// Memory for each pod: 70% of its request, or 200Mi
+    /// Target memory usage per pod, as a share of its request (70%) or a quantity (200Mi)
     #[arg(long, value_name = "TARGET")]
     pub memory: Option<String>,
-    /// Requests through gateways for each pod and second
+    /// Target number of gateway requests per second per pod
     #[arg(long, value_name = "N")]
     pub requests: Option<String>,
-    /// The mean time until an answer begins, as 200ms
+    /// Target mean time to the start of a response, such as 200ms
     #[arg(long, value_name = "TIME", value_parser = skiff_api::duration::parse)]
     pub latency: Option<std::time::Duration>,
-    /// The Service that gets the requests, if its name is not the workload's
+    /// Service that receives the requests [default: the workload's name]
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
-    /// Stop all pods after this time without a request, as 15m; needs --requests or --latency
+    /// Scale to zero after this long without a request, such as 15m; requires --requests or --latency
     #[arg(long, value_name = "TIME")]
     pub zero_after: Option<String>,
-    /// The autoscaler's name, if not the workload's
+    /// Name of the autoscaler [default: the workload's name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }

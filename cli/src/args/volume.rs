@@ -1,46 +1,46 @@
-//! `skiff volume`: the data of claims.
+//! Arguments of `skiff volume`, which manages the data of PersistentVolumeClaims.
 
 use clap::Subcommand;
 
-/// The verbs about volumes.
+/// Subcommands of `skiff volume`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// List claims and their copies, with node, size and last backup
     Ls {
-        /// Of all namespaces
+        /// List claims in all namespaces
         #[arg(short = 'A', long)]
         all_namespaces: bool,
     },
-    /// Copy a claim's data to a file, another node or a bucket
+    /// Back up a claim's data to a file, another node or an S3 bucket
     Backup {
-        /// The PersistentVolumeClaim
+        /// Name of the PersistentVolumeClaim
         claim: String,
-        /// FILE, node/NAME or s3://BUCKET/KEY
-        #[arg(long, value_name = "PLACE", required_unless_present = "unschedule")]
+        /// Destination: FILE, node/NAME or s3://BUCKET/KEY
+        #[arg(long, value_name = "LOCATION", required_unless_present = "unschedule")]
         to: Option<String>,
-        /// Have the cluster repeat it this often, such as 1h or 24h; not to a file
+        /// Repeat the backup at this interval, such as 1h or 24h; not available for a file destination
         #[arg(long, value_name = "DURATION")]
         every: Option<String>,
-        /// End the repeated backups
+        /// Cancel the backup schedule
         #[arg(long, conflicts_with_all = ["to", "every"])]
         unschedule: bool,
     },
-    /// Give a claim the data of a backup; its present data is kept as a copy
+    /// Restore a claim's data from a backup; the current data is kept as a copy
     Restore {
-        /// The PersistentVolumeClaim
+        /// Name of the PersistentVolumeClaim
         claim: String,
-        /// FILE, pv/NAME or s3://BUCKET/KEY [default: the last backup to a node or a bucket]
-        #[arg(long, value_name = "PLACE")]
+        /// Source: FILE, pv/NAME or s3://BUCKET/KEY [default: the last backup to a node or a bucket]
+        #[arg(long, value_name = "LOCATION")]
         from: Option<String>,
-        /// Where the data goes [default: the claim's node if that is ready, else one with few pods]
+        /// Node to restore to [default: the claim's node if it is ready, otherwise a node with few pods]
         #[arg(long)]
         node: Option<String>,
     },
-    /// Move the data of a claim that no pod uses to another node
+    /// Move a claim's data to another node; the claim must not be in use by a pod
     Move {
-        /// The PersistentVolumeClaim
+        /// Name of the PersistentVolumeClaim
         claim: String,
-        /// Where the data goes
+        /// Destination node
         node: String,
     },
 }

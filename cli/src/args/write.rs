@@ -1,4 +1,4 @@
-//! The verbs that change something.
+//! Arguments of the commands that modify objects.
 
 use std::time::Duration;
 
@@ -7,20 +7,20 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::read::Selection;
 use super::{Files, parse_duration};
 
-/// Whether and where a write is only tried.
+/// The values of `--dry-run`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum DryRun {
-    /// It is made
+    /// Make the change
     #[default]
     None,
-    /// Nothing is sent
+    /// Do not send the change to the server
     Client,
-    /// The server checks it and stores nothing
+    /// Validate the change on the server without storing it
     Server,
 }
 
 impl DryRun {
-    /// What is printed behind the outcome.
+    /// The suffix of result lines, such as ` (dry run)`.
     pub(crate) fn suffix(self) -> &'static str {
         match self {
             Self::None => "",
@@ -30,260 +30,260 @@ impl DryRun {
     }
 }
 
-/// `skiff apply`.
+/// Arguments of `skiff apply`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ApplyArgs {
     #[command(flatten)]
     pub files: Files,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
-    /// Wait until the workloads are ready; exits with 2 if one failed and 3 if the time is over
+    /// Wait until the workloads are ready; exit with 2 if one fails, or 3 on timeout
     #[arg(long)]
     pub wait: bool,
-    /// How long to wait at most
+    /// Maximum time to wait with --wait
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,
 }
 
-/// `skiff create` and `skiff replace`.
+/// Arguments of `skiff create` and `skiff replace`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CreateArgs {
     #[command(flatten)]
     pub files: Files,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
 
-/// `skiff scale`.
+/// Arguments of `skiff scale`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScaleArgs {
-    /// TYPE NAME… or TYPE/NAME…
+    /// Workloads as TYPE NAME… or TYPE/NAME…
     #[arg(required = true, value_name = "TYPE/NAME")]
     pub resources: Vec<String>,
-    /// How many replicas
+    /// New number of replicas
     #[arg(long, value_name = "N")]
     pub replicas: u32,
-    /// Only if there are this many now
+    /// Scale only if the current number of replicas equals this
     #[arg(long, value_name = "N")]
     pub current_replicas: Option<u32>,
 }
 
-/// `skiff expose`.
+/// Arguments of `skiff expose`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ExposeArgs {
-    /// TYPE NAME… or TYPE/NAME… of a deployment, a replicaset, a pod or a service
+    /// Deployments, ReplicaSets, pods or Services to expose, as TYPE NAME… or TYPE/NAME…
     #[arg(required = true, value_name = "TYPE/NAME")]
     pub resources: Vec<String>,
-    /// The service's port; otherwise those that the containers name
+    /// Port of the Service [default: the ports that the containers declare]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub port: Option<u16>,
-    /// The containers' port, by number or by name, if it is another one
+    /// Container port to forward to, by number or name [default: the Service's port]
     #[arg(long, value_name = "PORT")]
     pub target_port: Option<String>,
-    /// The service's name, if not that of what is exposed
+    /// Name of the Service [default: the name of the exposed object]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// ClusterIP, NodePort or LoadBalancer
+    /// Service type: ClusterIP, NodePort or LoadBalancer
     #[arg(long = "type", value_name = "TYPE")]
     pub service_type: Option<String>,
-    /// TCP or UDP
+    /// Protocol: TCP or UDP
     #[arg(long, value_name = "PROTOCOL", default_value = "TCP")]
     pub protocol: String,
-    /// An address of your choice, or None for names alone
+    /// Cluster IP to assign, or None for a headless Service
     #[arg(long, value_name = "IP")]
     pub cluster_ip: Option<String>,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
 
-/// `skiff set …`.
+/// Subcommands of `skiff set`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum SetCommand {
-    /// Set the images of containers
+    /// Update the container images of a workload
     Image {
-        /// TYPE/NAME… and CONTAINER=IMAGE…; `*` is every container
+        /// Workloads as TYPE/NAME…, then CONTAINER=IMAGE…; `*` selects all containers
         #[arg(required = true, value_name = "TYPE/NAME CONTAINER=IMAGE")]
         items: Vec<String>,
     },
 }
 
-/// Workloads to steer.
+/// The workloads that a `skiff rollout` subcommand acts on.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct RolloutTarget {
-    /// deployment/NAME…, statefulset/NAME… or daemonset/NAME…
+    /// Workloads as deployment/NAME…, statefulset/NAME… or daemonset/NAME…
     #[arg(required = true, value_name = "TYPE/NAME")]
     pub resources: Vec<String>,
 }
 
-/// `skiff rollout …`.
+/// Subcommands of `skiff rollout`.
 #[derive(Clone, Debug, Subcommand)]
 pub(crate) enum Rollout {
-    /// Follow a rollout to its end
+    /// Watch a rollout until it finishes
     Status(StatusArgs),
-    /// Show the revisions that can be gone back to
+    /// List the revisions available for rollback
     History(UndoArgs),
-    /// Go back to the previous revision, or to a given one
+    /// Roll back to the previous revision, or to a given one
     Undo(UndoArgs),
-    /// Replace all pods, one after another
+    /// Restart a workload by replacing all of its pods
     Restart(RolloutTarget),
-    /// Let changes gather without rolling them out
+    /// Pause a rollout; changes are saved but not rolled out
     Pause(RolloutTarget),
-    /// Roll out what has gathered
+    /// Resume a paused rollout
     Resume(RolloutTarget),
 }
 
-/// `skiff rollout status`.
+/// Arguments of `skiff rollout status`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     pub target: RolloutTarget,
-    /// Follow to the end; `false` looks once
+    /// Watch until the rollout finishes; `false` prints the current status and exits
     #[arg(short, long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
         default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub watch: bool,
-    /// How long to follow at most; 0 is without end
+    /// Maximum time to watch; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     pub timeout: Duration,
 }
 
-/// `skiff rollout history` and `undo`.
+/// Arguments of `skiff rollout history` and `undo`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct UndoArgs {
     #[command(flatten)]
     pub target: RolloutTarget,
-    /// The revision; for undo the previous one if absent
+    /// Revision to show or roll back to [default for undo: the previous revision]
     #[arg(long, alias = "revision", value_name = "N")]
     pub to_revision: Option<u64>,
 }
 
-/// `skiff delete`.
+/// Arguments of `skiff delete`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DeleteArgs {
-    /// TYPE NAME… or TYPE/NAME…
+    /// Objects as TYPE NAME… or TYPE/NAME…
     #[arg(
         value_name = "TYPE",
         required_unless_present = "files",
         conflicts_with = "files"
     )]
     pub resources: Vec<String>,
-    /// The objects in a file, a folder, or - for standard input; may be repeated
+    /// Delete the objects in this manifest file or directory, or - for standard input; may be repeated
     #[arg(short = 'f', long = "filename", value_name = "FILE")]
     pub files: Vec<std::path::PathBuf>,
-    /// Objects with these labels
+    /// Select objects by label
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// All objects of the types
+    /// Delete all objects of the given types
     #[arg(long, conflicts_with = "selector")]
     pub all: bool,
-    /// Of all namespaces
+    /// Select objects in all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Seconds that pods have to end; their own if absent
+    /// Seconds that pods get to terminate [default: each pod's own grace period]
     #[arg(long, value_name = "SECONDS")]
     pub grace_period: Option<u32>,
-    /// With --grace-period=0 (the default then): do not wait for the node's word
+    /// Delete pods without waiting for their node to confirm; defaults --grace-period to 0
     #[arg(long)]
     pub force: bool,
-    /// What becomes of the objects that the deleted ones own
-    #[arg(long, value_enum, default_value = "background", value_name = "HOW")]
+    /// How to handle dependents of the deleted objects
+    #[arg(long, value_enum, default_value = "background", value_name = "MODE")]
     pub cascade: Cascade,
-    /// Wait until the objects are gone; `false` does not
+    /// Wait until the objects are gone; `false` returns immediately
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set, num_args = 0..=1,
         default_missing_value = "true", require_equals = true, value_name = "BOOL")]
     pub wait: bool,
-    /// How long to wait at most; 0 is without end
+    /// Maximum time to wait; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// No error if an object does not exist
+    /// Do not fail if an object does not exist
     #[arg(long)]
     pub ignore_not_found: bool,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
 
-/// What becomes of the objects that the deleted ones own.
+/// How dependents of the deleted objects are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Cascade {
-    /// They are deleted afterwards
+    /// Delete dependents after their owner
     Background,
-    /// They are deleted first
+    /// Delete dependents before their owner
     Foreground,
-    /// They stay
+    /// Keep dependents
     Orphan,
 }
 
-/// `skiff cordon` and `skiff uncordon`.
+/// Arguments of `skiff cordon` and `skiff uncordon`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CordonArgs {
-    /// The nodes
+    /// Node names
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
 }
 
-/// `skiff drain`.
+/// Arguments of `skiff drain`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DrainArgs {
-    /// The nodes
+    /// Node names
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Also pods that no controller will replace
+    /// Also evict pods that no controller will replace
     #[arg(long)]
     pub force: bool,
-    /// Also pods with emptyDir volumes, whose content is lost
+    /// Also evict pods with emptyDir volumes; their data is lost
     #[arg(long)]
     pub delete_emptydir_data: bool,
-    /// Leave pods of DaemonSets where they are
+    /// Skip DaemonSet pods
     #[arg(long)]
     pub ignore_daemonsets: bool,
-    /// Seconds that pods have to end; their own if absent
+    /// Seconds that pods get to terminate [default: each pod's own grace period]
     #[arg(long, value_name = "SECONDS")]
     pub grace_period: Option<u32>,
-    /// How long to wait at most; 0 is without end
+    /// Maximum time to wait; 0 means no limit
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
 
-/// `skiff label` and `skiff annotate`.
+/// Arguments of `skiff label` and `skiff annotate`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ChangeArgs {
-    /// TYPE NAME… or TYPE/NAME…, then KEY=VALUE to set and KEY- to remove
+    /// Objects as TYPE NAME… or TYPE/NAME…, then KEY=VALUE to set a key or KEY- to remove it
     #[arg(
         required = true,
         value_name = "TYPE/NAME KEY=VALUE",
         allow_hyphen_values = false
     )]
     pub items: Vec<String>,
-    /// Objects with these labels
+    /// Select objects by label
     #[arg(short = 'l', long, value_name = "LABELS")]
     pub selector: Option<String>,
-    /// All objects of the type
+    /// Select all objects of the given type
     #[arg(long, conflicts_with = "selector")]
     pub all: bool,
-    /// Also change keys that have another value now
+    /// Allow overwriting existing values
     #[arg(long)]
     pub overwrite: bool,
 }
 
-/// `skiff patch`.
+/// Arguments of `skiff patch`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct PatchArgs {
-    /// TYPE NAME… or TYPE/NAME…
+    /// Objects as TYPE NAME… or TYPE/NAME…
     #[arg(required = true, value_name = "TYPE/NAME")]
     pub resources: Vec<String>,
-    /// The patch, as JSON or YAML
+    /// Patch to apply, as JSON or YAML
     #[arg(short, long, value_name = "PATCH", conflicts_with = "patch_file")]
     pub patch: Option<String>,
-    /// A file with the patch
+    /// File containing the patch
     #[arg(long, value_name = "FILE")]
     pub patch_file: Option<std::path::PathBuf>,
-    /// What kind of patch it is
+    /// Patch type
     #[arg(
         long = "type",
         value_enum,
@@ -291,26 +291,26 @@ pub(crate) struct PatchArgs {
         value_name = "KIND"
     )]
     pub patch_type: PatchType,
-    /// Patch a part of the object: status, scale or resize
-    #[arg(long, value_name = "PART")]
+    /// Patch a subresource: status, scale or resize
+    #[arg(long, value_name = "NAME")]
     pub subresource: Option<String>,
-    /// Change nothing: only show what would happen
-    #[arg(long, value_enum, default_value_t, value_name = "WHERE")]
+    /// Show what would happen without changing anything
+    #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     pub dry_run: DryRun,
 }
 
-/// The dialects of patches.
+/// The values of `skiff patch --type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum PatchType {
-    /// Lists whose items have names are merged by them
+    /// Strategic merge patch: lists of named items are merged by name
     Strategic,
-    /// Lists are replaced, nulls remove fields
+    /// JSON merge patch: lists are replaced, and null removes a field
     Merge,
-    /// A list of operations
+    /// JSON patch: a list of operations
     Json,
 }
 
-/// `skiff edit`.
+/// Arguments of `skiff edit`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct EditArgs {
     #[command(flatten)]

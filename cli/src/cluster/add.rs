@@ -1,4 +1,4 @@
-//! `skiff cluster add`: a server is added by starting it on its machine, so this prints how.
+//! `skiff cluster add`: prints the command that starts a new server and joins it to the cluster.
 
 use std::fmt::Write as _;
 
@@ -10,21 +10,21 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print};
 
-/// Runs the verb.
+/// Runs `skiff cluster add`.
 pub(crate) async fn run(cluster: &Cluster, args: &AddArgs) -> Result<(), CliError> {
     let invitation = post(cluster, "/skiff/v1/cluster/token", &json!({})).await?;
     let servers = servers(&invitation);
     if servers.iter().all(|url| is_local(url)) {
         print::warning(
-            "the servers are known by addresses of this machine only; for others to reach them, \
-             start them with --listen 0.0.0.0:6443 and --advertise HOST:PORT",
+            "the servers advertise only loopback addresses; to let other machines reach them, start them \
+                 with --listen 0.0.0.0:6443 and --advertise HOST:PORT",
         );
     }
     let expires = json::text(&invitation, "/expires");
     let command = command(&servers, json::text(&invitation, "/token"), args);
     print::text(&format!(
-        "Run this on the new machine before {expires}:\n\n  {command}\n\n\
-         It receives the state and gets its vote by itself; see `skiff cluster status`.\n"
+        "Run this on the new machine before {expires}:\n\n  {command}\n\nThe new server copies the state \
+             and becomes a voter automatically; see `skiff cluster status`.\n"
     ))
 }
 
@@ -41,7 +41,7 @@ fn is_local(url: &str) -> bool {
 }
 
 fn command(servers: &[&str], token: &str, args: &AddArgs) -> String {
-    // In the environment: everybody on the machine can read a command line.
+    // Pass the token in the environment, because all users of a machine can read a command line.
     let mut command = format!(
         "SKIFF_TOKEN={token} skiff server --data-dir {}",
         quote(&args.data_dir.to_string_lossy())
@@ -57,7 +57,7 @@ fn command(servers: &[&str], token: &str, args: &AddArgs) -> String {
     command
 }
 
-/// A word as a shell reads it.
+/// Quotes `word` for a POSIX shell if necessary.
 pub(crate) fn quote(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "/.:,-_@+=%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {

@@ -1,5 +1,5 @@
-//! `skiff cluster backup`: downloads a backup. A file gets its name only when all of it was
-//! written, synced, read back and verified.
+//! `skiff cluster backup`: downloads a backup. It is written to a temporary file, which is renamed only after it has
+//! been synced, read back and verified.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
@@ -15,16 +15,16 @@ use crate::error::CliError;
 use crate::progress::Meter;
 use crate::{print, process};
 
-/// How long the stream may stand still.
+/// Maximum time to wait for the next chunk of the download.
 const STALL: Duration = Duration::from_secs(60);
-/// How much of a file is read at once.
+/// Buffer size for reading a backup file.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Runs the verb.
+/// Runs `skiff cluster backup`.
 pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliError> {
     let to_stdout = args.file == Path::new("-");
     if to_stdout && io::stdout().is_terminal() {
-        let message = "a backup is no text for a terminal; name a file, or redirect the output";
+        let message = "refusing to write a binary backup to a terminal; specify a file or redirect the output";
         return Err(CliError::Usage(message.into()));
     }
     let mut request = Request::get(PATH).accept("application/octet-stream");
@@ -44,7 +44,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &BackupArgs) -> Result<(), CliE
     lines.into_iter().try_for_each(|line| print::line(&line))
 }
 
-/// Passes a backup on as it comes; what was wrong with it is known only at the end.
+/// Streams a backup to standard output. Corruption may be detected only after all of it was written.
 async fn pass_on(mut stream: ByteStream) -> Result<Backup, CliError> {
     let (mut reader, mut meter) = (Reader::default(), Meter::new(None));
     while let Some(piece) = next(&mut stream).await? {
@@ -63,7 +63,7 @@ async fn save(mut stream: ByteStream, path: &Path) -> Result<Backup, CliError> {
         path: path.to_owned(),
         source,
     };
-    // Its mode is 0600, and it is removed unless it gets its name.
+    // The temporary file has mode 0600 and is deleted unless `persist` renames it.
     let mut file = tempfile::Builder::new()
         .prefix(".skiff-backup-")
         .tempfile_in(above)
@@ -87,8 +87,8 @@ async fn next(stream: &mut ByteStream) -> Result<Option<bytes::Bytes>, CliError>
     Ok(waited.map_err(|_| ClientError::BodyStalled(STALL))??)
 }
 
-/// Reads and verifies a backup; `-` is standard input. Without the CA's keys there is no state in one
-/// that is encrypted.
+/// Reads and verifies a backup; `-` is standard input. Without the CA `keys`, an encrypted backup is returned without
+/// its state.
 pub(super) fn read(path: &Path, keys: Option<&Keys>) -> Result<Backup, CliError> {
     let failed = |source| CliError::File {
         doing: "read",
@@ -127,17 +127,18 @@ fn summary(backup: &Backup, place: &str) -> Vec<String> {
     let (revision, objects) = counted.unwrap_or_default();
     let what = match (sealed.is_some(), backup.keys.is_some()) {
         (_, true) => {
-            "It holds the certificate and the key of the cluster's CA: whoever has it can be anybody, \
-             and read every Secret. Keep it in a safe; it also opens the backups without keys."
+            "The backup contains the cluster's CA certificate and key: anyone with this file has full \
+                 admin access and can read every Secret. Store it securely. It can also decrypt backups that \
+                 were made without keys."
         }
         (true, false) => {
-            "It is encrypted, and nobody can restore it without the key of the cluster's CA. Keep that \
-             apart from it: pki/ca.crt and pki/ca.key of any server's data directory, or one backup \
-             that was made with --with-keys."
+            "The backup is encrypted and cannot be restored without the cluster's CA key. Store the key \
+                 separately: either pki/ca.crt and pki/ca.key from any server's data directory, or one backup \
+                 made with --with-keys."
         }
         (false, false) => {
-            "An older server made it: it holds every Secret and is not encrypted. Keep it where nobody \
-             else can read it, and pki/ca.crt and pki/ca.key of a server's data directory beside it."
+            "The backup comes from an older server: it is not encrypted and contains every Secret. Store \
+                 it securely, together with pki/ca.crt and pki/ca.key from a server's data directory."
         }
     };
     vec![
@@ -146,6 +147,7 @@ fn summary(backup: &Backup, place: &str) -> Vec<String> {
             backup.bytes
         ),
         what.to_owned(),
-        "It holds no logs, no images, no volumes: those are on the nodes.".to_owned(),
+        "It does not contain logs, images or volume data, which are stored on the nodes."
+            .to_owned(),
     ]
 }

@@ -1,4 +1,4 @@
-//! `skiff cluster remove`, `promote`, `transfer`: one request each; the server decides.
+//! `skiff cluster remove`, `promote` and `transfer`. Each sends one request, which the server validates.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -14,25 +14,25 @@ pub(crate) async fn remove(cluster: &Cluster, args: &MemberArgs) -> Result<(), C
     let body = json!({"name": args.member, "force": args.force});
     let removed = post(cluster, "/skiff/v1/cluster/remove", &body).await?;
     print::line(&format!("server/{} removed", name(&removed)))?;
-    print::note("Stop it on its machine, and move its data directory away before it joins again.");
+    print::note("Stop the server on its machine. Move its data directory away before it rejoins.");
     Ok(())
 }
 
-/// Gives a server its vote.
+/// Promotes a server to a voter.
 pub(crate) async fn promote(cluster: &Cluster, args: &MemberArgs) -> Result<(), CliError> {
     let body = json!({"name": args.member, "force": args.force});
     let promoted = post(cluster, "/skiff/v1/cluster/promote", &body).await?;
-    print::line(&format!("server/{} has a vote", name(&promoted)))
+    print::line(&format!("server/{} is now a voter", name(&promoted)))
 }
 
-/// Lets another server lead.
+/// Transfers leadership to another server.
 pub(crate) async fn transfer(cluster: &Cluster, args: &TransferArgs) -> Result<(), CliError> {
     let body = json!({"to": args.to});
     let leader = post(cluster, "/skiff/v1/cluster/transfer", &body).await?;
-    print::line(&format!("server/{} leads", name(&leader)))
+    print::line(&format!("server/{} is now the leader", name(&leader)))
 }
 
-/// Sends a change and returns what the server says about it.
+/// Posts `body` as JSON to `path` and returns the response.
 pub(crate) async fn post(cluster: &Cluster, path: &str, body: &Value) -> Result<Value, CliError> {
     let request = Request::new(Method::POST, path).json("application/json", body)?;
     Ok(cluster.client.json(request).await?)

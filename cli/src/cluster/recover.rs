@@ -1,5 +1,5 @@
-//! `skiff cluster recover`: makes one server that is left the only member, offline. Says first what
-//! may be lost.
+//! `skiff cluster recover`: offline, makes one surviving server the only member of the cluster. First prints what may
+//! be lost.
 
 use std::fs;
 use std::path::Path;
@@ -12,12 +12,12 @@ use crate::args::{LogArgs, RecoverArgs};
 use crate::error::CliError;
 use crate::{print, process};
 
-/// Runs the verb.
+/// Runs `skiff cluster recover`.
 pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
     process::start_log(&LogArgs::from_env(), "warn");
     let (Some(dir), others) = (args.data_dir.first(), args.data_dir.get(1..)) else {
         return Err(CliError::Usage(
-            "name a data directory with --data-dir".into(),
+            "specify a data directory with --data-dir".into(),
         ));
     };
     let others = others.unwrap_or_default();
@@ -44,8 +44,7 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         return print::line(&proposal(dir, &verdict));
     }
     if verdict.needs_force() && !args.force {
-        let why = "nothing was changed: something better can be done, see above; --force does it \
-                   all the same";
+        let why = "nothing was changed: there is a safer option (see above); use --force to recover anyway";
         return Err(CliError::Usage(why.into()));
     }
     let mut config = data.store().map_err(failed)?;
@@ -66,7 +65,7 @@ fn failed(source: RecoveryError) -> CliError {
 
 fn report(survivor: &Survivor, alone: bool) -> Result<(), CliError> {
     if !alone {
-        let message = "--report is about one server: name one --data-dir";
+        let message = "--report describes one server: specify exactly one --data-dir";
         return Err(CliError::Usage(message.into()));
     }
     let text = serde_json::to_string_pretty(survivor)
@@ -81,7 +80,7 @@ fn read_report(path: &Path) -> Result<Survivor, CliError> {
         source,
     })?;
     serde_json::from_slice(&text).map_err(|source| {
-        let doing = format!("{} is no report of `recover --report`", path.display());
+        let doing = format!("{} is not a report from `recover --report`", path.display());
         process::process(doing, source)
     })
 }
@@ -91,8 +90,8 @@ fn proposal(dir: &Path, verdict: &Verdict) -> String {
         return "Nothing was changed.".into();
     }
     format!(
-        "Nothing was changed. If the other servers are lost for good, do it with the same command \
-         and --yes; then start the server on {}",
+        "Nothing was changed. If the other servers are permanently lost, run the same command with --yes; \
+             then start the server on {}",
         dir.display()
     )
 }
@@ -100,16 +99,12 @@ fn proposal(dir: &Path, verdict: &Verdict) -> String {
 fn next_steps(dir: &Path, rebuilt: &Rebuilt) -> String {
     let (dir, mark) = (dir.display(), &rebuilt.mark);
     format!(
-        "Done: the server is the only member, with {} objects up to entry {}; resourceVersions go \
-         on at {}\n\
-         Start it as before:\n  \
-         skiff server --data-dir {dir}\n\
-         No other server may ever start again with what it has: two control planes would give out \
-         orders. On each of them, stop the server, move its data directory away, and let it join \
-         anew:\n  \
-         mv DIR DIR.old\n  \
-         skiff server --data-dir DIR --join https://HOST:PORT --token-file FILE\n\
-         On this one, `skiff cluster add` prints that command with the token in it.",
+        "Done: this server is now the only member, with {} objects up to log entry {}; resourceVersions \
+             continue at {}\nStart it as before:\n  skiff server --data-dir {dir}\nNever start another server \
+             with its old data: two clusters would control the same nodes. On each other machine, stop the \
+             server, move its data directory away and rejoin:\n  mv DIR DIR.old\n  skiff server --data-dir \
+             DIR --join https://HOST:PORT --token-file FILE\nOn this machine, `skiff cluster add` prints that \
+             command with a token.",
         rebuilt.objects, mark.index, mark.revision
     )
 }

@@ -1,4 +1,4 @@
-//! `skiff cluster restore`: makes the data directory of a new server out of a backup, offline.
+//! `skiff cluster restore`: offline, creates a new server's data directory from a backup.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use crate::args::{LogArgs, RestoreArgs};
 use crate::error::CliError;
 use crate::{print, process};
 
-/// Runs the verb.
+/// Runs `skiff cluster restore`.
 pub(crate) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     process::start_log(&LogArgs::from_env(), "warn");
     let failed = |source| process::process("cannot restore the backup", source);
@@ -34,25 +34,25 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), CliError> {
     print::line(&next_steps(args, &restored, keys.is_some()))
 }
 
-/// What to do with a backup that nothing opens.
-const SEALED: &str = "the backup is encrypted with the key of the cluster's CA: name the folder with its \
-     ca.crt and ca.key, or a backup that was made with --with-keys, with --pki";
+/// Error message for an encrypted backup when no key was given.
+const SEALED: &str = "the backup is encrypted with the cluster's CA key: pass --pki with the directory that contains ca.crt \
+     and ca.key, or with a backup made with --with-keys";
 
-/// The keys of the CA in a folder, or in another backup.
+/// Reads the CA certificate and key from a directory or from another backup.
 fn given(path: &Path) -> Result<Keys, CliError> {
     if path.is_file() {
         let keys = backup::read(path, None)?.keys;
         return keys.ok_or_else(|| {
             let path = path.display();
             CliError::Usage(format!(
-                "{path} holds no keys: it was made without --with-keys"
+                "{path} contains no keys: it was made without --with-keys"
             ))
         });
     }
     Keys::read(path).map_err(|source| process::process("cannot use the CA", source))
 }
 
-/// The CA to go on with; nothing only if a new one is wanted.
+/// Chooses the CA of the restored cluster. `None` only with `--new-ca`.
 fn keys(
     backup: &Backup,
     given: Option<Keys>,
@@ -66,9 +66,9 @@ fn keys(
     }
     if backup.keys.is_none() {
         return Err(CliError::Usage(
-            "the backup holds no keys: name the folder with the cluster's ca.crt and ca.key with \
-             --pki, or go on with a new CA with --new-ca; then every agent needs a new token and \
-             every kubeconfig must be replaced"
+            "the backup contains no keys: pass --pki with the directory that contains the cluster's \
+                 ca.crt and ca.key, or create a new CA with --new-ca (every agent then needs a new token and \
+                 every kubeconfig must be replaced)"
                 .into(),
         ));
     }
@@ -83,20 +83,19 @@ fn next_steps(args: &RestoreArgs, restored: &Restored, same_ca: bool) -> String 
         objects,
     } = restored;
     let ca = if same_ca {
-        "The CA is the old one: agents and kubeconfigs go on working if the server has an address \
-         that they know. If the CA was changed since the backup, they need a new token, and a new file. \
-         Nodes that were removed since then are back, and their certificates are good: remove them again \
-         (`skiff node remove`). Join tokens from before are void; `skiff token create` makes new ones."
+        "The CA is unchanged: agents and kubeconfigs keep working if the server has an address that they \
+             know. If the CA was rotated after the backup, agents need a new token and kubeconfigs must be \
+             replaced. Nodes removed after the backup are back, with valid certificates: remove them again \
+             with `skiff node remove`. Old join tokens are invalid; create new ones with `skiff token \
+             create`."
     } else {
-        "The first start makes a new CA. Containers go on, but every agent needs a new token (`skiff \
-         token create`), and every kubeconfig must be replaced. Tokens from before are void."
+        "The first start creates a new CA. Containers keep running, but every agent needs a new token \
+             (`skiff token create`) and every kubeconfig must be replaced. Old join tokens are invalid."
     };
     format!(
-        "{objects} objects; the server is member {member}, resourceVersions go on at {revision}\n\
-         {ca}\n\
-         No server of the old cluster may run any more. Start the new one:\n  \
-         skiff server --data-dir {dir} --advertise HOST:PORT\n\
-         Let other servers join it with empty data directories; on it, `skiff cluster add` prints the \
-         command."
+        "{objects} objects; the server is member {member}, resourceVersions continue at \
+             {revision}\n{ca}\nMake sure that no server of the old cluster is running. Then start the new \
+             one:\n  skiff server --data-dir {dir} --advertise HOST:PORT\nJoin other servers to it with empty \
+             data directories; `skiff cluster add` on this machine prints the command."
     )
 }

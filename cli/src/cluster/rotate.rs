@@ -1,5 +1,5 @@
-//! `skiff cluster rotate-ca`: replaces the cluster's CA while the cluster runs, in two steps with people's
-//! time between them.
+//! `skiff cluster rotate-ca`: rotates the CA of a running cluster. It takes two steps, so that users can get new
+//! kubeconfigs in between.
 
 use serde_json::{Value, json};
 use skiff_client::{Request, Trust};
@@ -13,7 +13,7 @@ use crate::{json, print};
 
 const PATH: &str = "/skiff/v1/cluster/ca";
 
-/// Runs the verb.
+/// Runs `skiff cluster rotate-ca`.
 pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<(), CliError> {
     let cluster = connect::connect(connection)?;
     if args.finish {
@@ -30,7 +30,7 @@ pub(crate) async fn run(connection: &Connection, args: &RotateArgs) -> Result<()
     print::text(&told(&view))
 }
 
-/// Refuses to go on with a kubeconfig that would be of no use afterwards.
+/// Fails if the current kubeconfig does not trust the new CA, because finishing the rotation would lock the user out.
 async fn stay_inside(connection: &Connection, cluster: &Cluster) -> Result<(), CliError> {
     let Trust::Roots(known) = connect::config(connection)?.trust else {
         return Ok(());
@@ -41,37 +41,35 @@ async fn stay_inside(connection: &Connection, cluster: &Cluster) -> Result<(), C
         return Ok(());
     }
     Err(CliError::Usage(format!(
-        "this kubeconfig is of the old CA and would be refused afterwards: {TAKE}"
+        "this kubeconfig uses the old CA and would stop working after the rotation: {TAKE}"
     )))
 }
 
-const TAKE: &str = "take the new admin.kubeconfig from the data directory of a server";
+const TAKE: &str = "copy the new admin.kubeconfig from a server's data directory";
 
-/// How far it is, who is waited for, and what to do next.
+/// Formats the rotation's stage, the servers and nodes that it waits for, and the next step.
 fn told(view: &Value) -> String {
     let servers = parties(view, "/servers");
     let nodes = parties(view, "/nodes");
     match json::text(view, "/stage") {
         "introduced" => format!(
-            "The cluster has a new CA; the old one is trusted beside it.\n  \
-             servers that have it:           {servers}\n  \
-             nodes with a certificate of it: {nodes}\n\
-             Before you finish, {TAKE}, and give it to everybody who has an old one: those are refused \
-             afterwards, and so are all join tokens. Then:\n  \
-             skiff cluster rotate-ca --finish\n"
+            "The cluster has a new CA; the old one is still trusted.\n  servers with the new CA:      \
+                 {servers}\n  nodes with a new certificate: {nodes}\nBefore you finish, {TAKE} and give it to \
+                 everyone who has an old one. Finishing invalidates old kubeconfigs and all join tokens. Then \
+                 run:\n  skiff cluster rotate-ca --finish\n"
         ),
         "in-use" => format!(
-            "The servers use the new CA; the old one is trusted until all of them do.\n  \
-             servers that use it: {servers}\n"
+            "The servers are switching to the new CA; the old one is trusted until all have switched.\n  \
+                 servers using the new CA: {servers}\n"
         ),
         _ => format!(
-            "The cluster has one CA, which is good until {}.\n",
+            "The cluster has one CA, valid until {}.\n",
             json::text(view, "/expires")
         ),
     }
 }
 
-/// `2 of 3; waiting for b`.
+/// Formats how many entries of `list` are ready, as in `2 of 3; waiting for b`.
 fn parties(view: &Value, list: &str) -> String {
     let all = json::items(view, list);
     let late = all.iter().filter(|one| !json::flag(one, "/ready"));
@@ -96,10 +94,13 @@ mod tests {
                 "nodes": [party("n1", true), party("n2", true)]})
         };
         let cases = [
-            ("introduced", "it:           1 of 2; waiting for b\n"),
-            ("introduced", "of it: 2 of 2\n"),
-            ("in-use", "use it: 1 of 2; waiting for b\n"),
-            ("settled", "good until 2036-01-01T00:00:00Z."),
+            (
+                "introduced",
+                "with the new CA:      1 of 2; waiting for b\n",
+            ),
+            ("introduced", "new certificate: 2 of 2\n"),
+            ("in-use", "using the new CA: 1 of 2; waiting for b\n"),
+            ("settled", "valid until 2036-01-01T00:00:00Z."),
         ];
         for (stage, words) in cases {
             let told = told(&view(stage));

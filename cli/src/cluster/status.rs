@@ -1,4 +1,4 @@
-//! `skiff cluster status`: the servers in a table, and what may still be lost.
+//! `skiff cluster status`: prints a table of the servers and how many failures the cluster tolerates.
 
 use serde_json::Value;
 use skiff_api::Millis;
@@ -11,7 +11,7 @@ use crate::get::pretty_json;
 use crate::table::Table;
 use crate::{age, json, print};
 
-/// Runs the verb.
+/// Runs `skiff cluster status`.
 pub(crate) async fn run(cluster: &Cluster, args: &ClusterStatusArgs) -> Result<(), CliError> {
     let request = Request::get("/skiff/v1/cluster/status");
     let status: Value = cluster.client.json(request).await?;
@@ -48,7 +48,7 @@ fn shown(text: &str) -> String {
     if text.is_empty() { "<none>" } else { text }.to_owned()
 }
 
-/// How a server does, in a word or three.
+/// The value of the HEALTH column.
 fn health(member: &Value) -> &'static str {
     let active = member.pointer("/active").and_then(Value::as_bool);
     match (json::text(member, "/role"), active) {
@@ -62,35 +62,33 @@ fn health(member: &Value) -> &'static str {
     }
 }
 
-/// Which servers have no space for more, and the way out; nothing if none.
+/// A warning that names the servers with a full disk, if there are any.
 fn full_disks(status: &Value) -> Option<String> {
     let members = json::items(status, "/members").iter();
     let full = members.filter(|member| json::flag(member, "/diskFull"));
     let names: Vec<&str> = full.map(|member| json::text(member, "/name")).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "The disk of {} is full: larger writes are refused until there is space in the file system \
-             of its data directory.",
+            "The disk of {} is full: large writes are rejected until you free space on the file system of its data directory.",
             names.join(", ")
         )
     })
 }
 
-/// That the cluster's CA ends, in its last year.
+/// A warning if the cluster's CA expires within a year.
 fn last_year(status: &Value, now: Millis) -> Option<String> {
-    /// In seconds: replacing the CA has to be planned.
+    /// One year in seconds. The warning starts early because a CA rotation must be scheduled.
     const YEAR: u64 = 365 * 24 * 3600;
     let expires = json::text(status, "/caExpires");
     let left = Millis::parse(expires)?.since(now);
     (left.as_secs() < YEAR).then(|| {
         format!(
-            "The cluster's CA ends on {expires}, and all certificates with it; replace it: skiff cluster \
-             rotate-ca"
+            "The cluster's CA and all its certificates expire on {expires}; rotate it with: skiff cluster rotate-ca"
         )
     })
 }
 
-/// What the cluster can bear, in a sentence.
+/// A summary of how many voters are up and how many more failures the cluster tolerates.
 fn verdict(status: &Value) -> String {
     let members = json::items(status, "/members");
     let voters = members
@@ -105,23 +103,21 @@ fn verdict(status: &Value) -> String {
     let leader = json::int(status, "/leader");
     if leader == 0 {
         let needed = voters / 2 + 1;
-        return format!(
-            "There is no leader: {needed} of {voters} servers with a vote must be alive."
-        );
+        return format!("There is no leader: {needed} of {voters} voting servers must be up.");
     }
     if members
         .iter()
         .all(|member| member.pointer("/active").is_none_or(Value::is_null))
     {
-        return "The leader could not be asked how the others do.".to_owned();
+        return "Could not get the health of the servers from the leader.".to_owned();
     }
     let spare = alive.saturating_sub(voters / 2 + 1);
     let may = match spare {
-        0 => "none may be lost".to_owned(),
-        1 => "one may be lost".to_owned(),
-        more => format!("{more} may be lost"),
+        0 => "One more failure stops the API".to_owned(),
+        1 => "The cluster tolerates one failure".to_owned(),
+        more => format!("The cluster tolerates {more} failures"),
     };
-    format!("{alive} of {voters} servers with a vote are alive: {may}.")
+    format!("{alive} of {voters} voting servers are up. {may}.")
 }
 
 #[cfg(test)]
@@ -170,7 +166,7 @@ e      9    <none>    h:9       <unknown>   not in the group
         let day = 24 * 3600 * 1000;
         assert_eq!(last_year(&status, Millis(0)), None);
         let words = last_year(&status, Millis(200 * day)).unwrap_or_default();
-        assert!(words.contains("ends on 1971-06-01"), "{words}");
+        assert!(words.contains("expire on 1971-06-01"), "{words}");
         assert_eq!(last_year(&json!({}), Millis(0)), None, "of an older server");
     }
 
@@ -190,24 +186,27 @@ e      9    <none>    h:9       <unknown>   not in the group
         let cases = [
             (
                 group(&[true]),
-                "1 of 1 servers with a vote are alive: none may be lost.",
+                "1 of 1 voting servers are up. One more failure stops the API.",
             ),
             (
                 group(&[true; 3]),
-                "3 of 3 servers with a vote are alive: one may be lost.",
+                "3 of 3 voting servers are up. The cluster tolerates one failure.",
             ),
             (
                 group(&[true, true, false]),
-                "2 of 3 servers with a vote are alive: none may be lost.",
+                "2 of 3 voting servers are up. One more failure stops the API.",
             ),
             (
                 group(&[true; 5]),
-                "5 of 5 servers with a vote are alive: 2 may be lost.",
+                "5 of 5 voting servers are up. The cluster tolerates 2 failures.",
             ),
-            (follower, "The leader could not be asked how the others do."),
+            (
+                follower,
+                "Could not get the health of the servers from the leader.",
+            ),
             (
                 orphaned,
-                "There is no leader: 2 of 2 servers with a vote must be alive.",
+                "There is no leader: 2 of 2 voting servers must be up.",
             ),
         ];
         for (status, expected) in cases {

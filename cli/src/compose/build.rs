@@ -1,8 +1,8 @@
-//! Making JSON objects without fields that say nothing.
+//! A builder for JSON objects that omits empty fields.
 
 use serde_json::{Map, Value};
 
-/// An object in the making.
+/// A JSON object under construction.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Build(Map<String, Value>);
 
@@ -23,13 +23,13 @@ impl Build {
         self.put(name, value)
     }
 
-    /// Sets a field, also to an empty value.
+    /// Sets a field, even if the value is empty.
     pub(super) fn put(&mut self, name: &str, value: impl Into<Value>) -> &mut Self {
         self.0.insert(name.to_owned(), value.into());
         self
     }
 
-    /// Sets a field of an object inside, which is made if it is not there.
+    /// Sets a field of the nested object `outer`, creating that object if necessary.
     pub(super) fn put_in(&mut self, outer: &str, name: &str, value: impl Into<Value>) {
         let inner = self.0.entry(outer).or_insert_with(|| Map::new().into());
         if let Value::Object(inner) = inner {
@@ -42,7 +42,7 @@ impl Build {
         self.0.contains_key(name)
     }
 
-    /// Sets a switch that is on.
+    /// Sets a field to `true` if `is_on`; otherwise omits it.
     pub(super) fn switch(&mut self, name: &str, is_on: bool) -> &mut Self {
         self.set(name, is_on.then_some(true))
     }

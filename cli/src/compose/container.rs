@@ -1,4 +1,4 @@
-//! A service of a Compose file → the container that runs it.
+//! Converts a Compose service to a container spec.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use super::load::{self, Source};
 use super::variables::{self, Variables};
 use super::words;
 
-/// Takes what a container needs to know of a service, but for ports and volumes.
+/// Consumes the container-level fields of a service, except ports, volumes and resources.
 pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Build {
     let mut container = Build::default();
     container.set("name", name);
@@ -25,7 +25,7 @@ pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) 
             let spot = item.clone();
             let words = item.command();
             if words.is_empty() {
-                spot.differs("an empty one has no counterpart, the image's own counts");
+                spot.differs("an empty value is not supported; the image's default is used");
             }
             let words = words.into_iter().map(words::literal);
             container.set(name, words.collect::<Vec<_>>());
@@ -45,12 +45,12 @@ pub(super) fn take(name: &str, service: &mut Fields<'_>, context: &Context<'_>) 
     container
 }
 
-/// The image to run. Skiff builds none: that is said, with what to do.
+/// The image to run. For a service with `build`, warns that Skiff does not build images and prints the commands to run.
 fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<String> {
     let image = service.take("image").and_then(|image| image.text());
     let Some(build) = service.take("build") else {
         if image.is_none() {
-            service.wrong("an image must be named");
+            service.wrong("an image is required");
         }
         return image;
     };
@@ -59,7 +59,7 @@ fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<
     let file = text("dockerfile").map(|file| format!(" -f {file}"));
     let tag = image.unwrap_or_else(|| format!("{}-{name}", context.name));
     let way = format!(
-        "skiff builds no images: run `docker build -t {tag}{} {}`, then `skiff image load {tag}`",
+        "skiff does not build images: run `docker build -t {tag}{} {}`, then `skiff image load {tag}`",
         file.unwrap_or_default(),
         folder.unwrap_or("."),
     );
@@ -67,8 +67,8 @@ fn image(name: &str, service: &mut Fields<'_>, context: &Context<'_>) -> Option<
     Some(tag)
 }
 
-/// When the image is pulled. Compose pulls what is missing; Kubernetes would always pull images
-/// without a version, and never run one that was built on this machine.
+/// The `imagePullPolicy`. Compose pulls only missing images. Kubernetes always pulls untagged and `:latest` images by
+/// default, which would fail for a locally built image.
 fn pull_policy(image: &str, service: &mut Fields<'_>) -> Option<&'static str> {
     let asked = service.take("pull_policy");
     let policy = |text: &str| match text {
@@ -85,7 +85,7 @@ fn pull_policy(image: &str, service: &mut Fields<'_>) -> Option<&'static str> {
     is_latest.then_some("IfNotPresent")
 }
 
-/// The variables: those of files, and above them those of the service itself.
+/// The environment variables from `env_file`, overridden by those from `environment`.
 fn environment(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Value> {
     let mut set = Variables::new();
     for item in service
@@ -96,7 +96,7 @@ fn environment(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Value> {
         set.extend(env_file(&item, context));
     }
     for (name, item) in service.take_fields("environment").into_items() {
-        // Without a value it is that of whoever runs Compose.
+        // A variable without a value is taken from the environment of this command or from `.env`.
         let value = match item.value.is_null() {
             true => context.variables.get(&name).cloned(),
             false => item.text(),
@@ -128,17 +128,18 @@ fn env_file(item: &Item<'_>, context: &Context<'_>) -> Vec<(String, String)> {
     })
 }
 
-/// A health check says when a service is ready. Neither Docker nor this restarts what is not healthy.
+/// Converts `healthcheck` to a readiness probe. It is not a liveness probe, because Docker does not restart unhealthy
+/// containers either.
 fn probe(mut check: Fields<'_>) -> Option<Value> {
     let test = check.take("test");
     let is_off = check.take_switch("disable");
     let mut probe = Build::default();
     let seconds = |item: Option<Item<'_>>| item.and_then(|item| item.seconds());
-    // Docker's own values, where the file has none.
+    // The defaults are Docker's.
     let period = seconds(check.take("interval")).unwrap_or(30);
     let timeout = seconds(check.take("timeout")).unwrap_or(30);
     let retries = check.take("retries").and_then(|item| item.int());
-    // A container that has not been ready yet is not harmed by a failed check.
+    // No start period is needed: a failed readiness probe only keeps a starting container unready.
     check.pass_over(&["start_period", "start_interval"]);
     check.finish();
     let test = test?;
@@ -174,7 +175,7 @@ fn security(service: &mut Fields<'_>) -> Build {
             (Ok(id), Ok(group)) => _ = security.set("runAsUser", id).set("runAsGroup", group),
             (Ok(id), Err(_)) if group.is_empty() => _ = security.set("runAsUser", id),
             (Ok(_) | Err(_), _) => user.differs(
-                "only numbers can be carried over; write the user's number, or the image's own user runs",
+                "only numeric IDs are supported; specify the UID, or the image's default user is used",
             ),
         }
     }
@@ -196,13 +197,13 @@ fn security(service: &mut Fields<'_>) -> Build {
             Some("no-new-privileges" | "no-new-privileges:true") => {
                 security.set("allowPrivilegeEscalation", false);
             }
-            Some(_) | None => option.differs("has no counterpart, left out"),
+            Some(_) | None => option.differs("not supported; ignored"),
         }
     }
     security
 }
 
-/// What a container may use, and what is kept free for it.
+/// Converts the CPU and memory limits and reservations to `resources`.
 pub(super) fn resources(service: &mut Fields<'_>, deploy: &mut Fields<'_>) -> Build {
     let mut asked = deploy.take_fields("resources");
     let mut built = Build::default();

@@ -1,5 +1,5 @@
-//! What a Compose file defines for several services: volumes, configs and secrets; and the ConfigMaps
-//! and Secrets that carry the content of files.
+//! Converts the top-level `volumes`, `configs` and `secrets` of a Compose file, and creates the ConfigMaps and Secrets
+//! that hold file contents.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
@@ -16,41 +16,41 @@ use super::item::{Fields, Item};
 use super::storage::VOLUMES;
 use super::words;
 
-/// The most that is copied from one path. `apply` remembers an object in an annotation, and all
-/// annotations of an object may have 256 KiB.
+/// Maximum number of bytes copied from one path. `apply` stores the whole object in an annotation, and an object's
+/// annotations are limited to 256 KiB.
 const COPY_MAX: usize = 200 << 10;
 
-/// The most files that are copied from one folder.
+/// Maximum number of files copied from one directory.
 const FILES_MAX: usize = 64;
 
-/// Where secrets are by Docker's custom.
+/// Docker's default directory for mounted secrets.
 const SECRETS: &str = "/run/secrets";
 
 /// A file that fits into a ConfigMap.
 #[derive(Clone, Debug)]
 pub(super) struct SmallFile {
-    /// Its key there.
+    /// The file's key in the ConfigMap.
     pub key: String,
-    /// All of it.
+    /// The file's content.
     pub content: Vec<u8>,
-    /// Whether it can be run.
+    /// Whether the file is executable.
     pub is_program: bool,
 }
 
-/// A config or a secret as a service sees it.
+/// A config or secret mounted into a service's container.
 #[derive(Debug)]
 pub(super) struct FileMount {
-    /// The name of the object that holds it.
+    /// Name of the ConfigMap or Secret that holds the file.
     pub object: String,
-    /// The source of the volume.
+    /// The pod's volume source.
     pub source: Value,
-    /// The key in the object.
+    /// The file's key in the ConfigMap or Secret.
     pub key: String,
     /// The path in the container.
     pub target: String,
 }
 
-/// The definitions of a file, and the objects that were made for them.
+/// The top-level volumes, configs and secrets of a Compose file, and the objects created for them.
 #[derive(Debug)]
 pub(super) struct Contents<'r> {
     volumes: BTreeMap<String, Item<'r>>,
@@ -60,7 +60,7 @@ pub(super) struct Contents<'r> {
 }
 
 impl<'r> Contents<'r> {
-    /// Takes the definitions of a file.
+    /// Consumes the top-level `volumes`, `configs` and `secrets`.
     pub(super) fn take(file: &mut Fields<'r>) -> Self {
         let mut all = |name| file.take_fields(name).into_items().into_iter().collect();
         Self {
@@ -76,7 +76,7 @@ impl<'r> Contents<'r> {
         self.made.into_values().collect()
     }
 
-    /// The folder of a node in which a volume lies.
+    /// The directory on the node that stores the named volume.
     pub(super) fn volume(
         &self,
         name: &str,
@@ -84,12 +84,12 @@ impl<'r> Contents<'r> {
         context: &Context<'_>,
     ) -> Option<String> {
         let Some(item) = self.volumes.get(name) else {
-            used.wrong(format!("the file defines no volume {name:?}"));
+            used.wrong(format!("volume {name:?} is not defined"));
             return None;
         };
         let mut fields = item.clone().fields();
         let own_name = own_name(&mut fields, |item| {
-            item.differs("Docker's volume is not used; copy what is in it, if it matters");
+            item.differs("the external Docker volume is not used; copy its data if you need it");
         });
         let mut options = fields.take_fields("driver_opts");
         let bound = options.take("device").and_then(|device| device.text());
@@ -99,7 +99,7 @@ impl<'r> Contents<'r> {
         if let Some(driver) = fields.take("driver").and_then(|driver| driver.text())
             && driver != "local"
         {
-            item.differs(format!("there is no driver {driver}"));
+            item.differs(format!("volume driver {driver} is not supported"));
         }
         fields.pass_over(&["labels"]);
         fields.finish();
@@ -107,12 +107,12 @@ impl<'r> Contents<'r> {
         let path =
             bound.unwrap_or_else(|| format!("{VOLUMES}/{}/{docker_name}", context.namespace));
         item.differs(format!(
-            "is the folder {path} of the node on which the pod runs; it starts empty and belongs to root"
+            "stored in {path} on the pod's node; the directory starts empty and is owned by root"
         ));
         Some(path)
     }
 
-    /// The file that a service names in `configs` or `secrets`.
+    /// Converts one entry of a service's `configs` or `secrets` to a mount.
     pub(super) fn file(
         &mut self,
         kind: Kind,
@@ -138,7 +138,7 @@ impl<'r> Contents<'r> {
             &self.configs
         };
         let Some(definition) = definitions.get(&name).cloned() else {
-            item.wrong(format!("the file does not define {name:?}"));
+            item.wrong(format!("{name:?} is not defined"));
             return None;
         };
         let object = self.define(kind, &name, definition, context)?;
@@ -160,7 +160,7 @@ impl<'r> Contents<'r> {
         })
     }
 
-    /// Makes the object that holds a config or a secret; returns its name.
+    /// Creates the ConfigMap or Secret for a definition, unless it is external, and returns the object's name.
     fn define(
         &mut self,
         kind: Kind,
@@ -174,7 +174,7 @@ impl<'r> Contents<'r> {
         let own_name = own_name(&mut fields, |item| {
             is_external = true;
             item.differs(format!(
-                "a {what} of this name must exist, with the key {name}"
+                "a {what} with this name and the key {name} must already exist"
             ));
         });
         let object = words::name(&own_name.unwrap_or_else(|| name.to_owned()));
@@ -190,7 +190,7 @@ impl<'r> Contents<'r> {
             match (context.look)(Path::new(&path)) {
                 Ok(Found::File { content, .. }) => content,
                 Ok(Found::Folder(_) | Found::Other | Found::Nothing) | Err(_) => {
-                    file.wrong(format!("there is no file {path} that can be read"));
+                    file.wrong(format!("cannot read the file {path}"));
                     return None;
                 }
             }
@@ -204,7 +204,7 @@ impl<'r> Contents<'r> {
         } else if let Some(content) = content {
             content.text()?.into_bytes()
         } else {
-            definition.wrong("needs one of file, environment and content");
+            definition.wrong("one of file, environment or content is required");
             return None;
         };
         let file = SmallFile {
@@ -215,7 +215,7 @@ impl<'r> Contents<'r> {
         Some(self.keep(kind, &object, &[file]))
     }
 
-    /// Makes a ConfigMap of files; returns its name, and the source of a volume with them.
+    /// Creates a ConfigMap with `files`. Returns its name and a volume source that refers to it.
     pub(super) fn copy(&mut self, name: &str, files: &[SmallFile]) -> (String, Value) {
         const PROGRAM: i64 = 0o755;
         let name = self.keep(Kind::ConfigMap, name, files);
@@ -226,7 +226,8 @@ impl<'r> Contents<'r> {
         (name, json!({"configMap": Value::from(volume)}))
     }
 
-    /// Makes an object of files; returns its name, with a number if there is another one of that name.
+    /// Creates a ConfigMap or Secret with `files` and returns its name. A number is appended if a different object
+    /// already has that name.
     fn keep(&mut self, kind: Kind, name: &str, files: &[SmallFile]) -> String {
         let what = kind.info().name;
         let numbered = (2..).map(|number| format!("{name}-{number}"));
@@ -244,7 +245,8 @@ impl<'r> Contents<'r> {
     }
 }
 
-/// Takes the name that a definition gives to what it defines; tells if that is not made here.
+/// Consumes a definition's `name` and `external` fields and returns the explicit name, if any. Calls `tell` if the
+/// definition is external.
 fn own_name(fields: &mut Fields<'_>, mut tell: impl FnMut(&Item<'_>)) -> Option<String> {
     let name = fields.take("name").and_then(|name| name.text());
     let Some(external) = fields.take("external") else {
@@ -257,7 +259,7 @@ fn own_name(fields: &mut Fields<'_>, mut tell: impl FnMut(&Item<'_>)) -> Option<
     name.or_else(|| old_name.map(str::to_owned))
 }
 
-/// A ConfigMap or a Secret with files.
+/// Builds a ConfigMap or Secret that contains `files`.
 fn holding(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
     let (mut texts, mut bytes) = (Map::new(), Map::new());
     for file in files {
@@ -281,7 +283,7 @@ fn holding(kind: Kind, name: &str, files: &[SmallFile]) -> Value {
     object.into()
 }
 
-/// The files at a path, if they are few and small, and their names can be keys.
+/// The files at `path`, if they fit into a ConfigMap by count and size and their names are valid keys.
 pub(super) fn small_files(path: &Path, found: Found, look: Look<'_>) -> Option<Vec<SmallFile>> {
     let file = |name: &str, found: Found| match found {
         Found::File {
@@ -307,13 +309,13 @@ pub(super) fn small_files(path: &Path, found: Found, look: Look<'_>) -> Option<V
     (!files.is_empty() && size <= COPY_MAX).then_some(files)
 }
 
-/// Whether a file's name can be a key of a ConfigMap.
+/// Whether a file name is a valid ConfigMap key.
 fn is_key(name: &str) -> bool {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     !name.starts_with("..") && name.chars().all(allowed)
 }
 
-/// An absolute path without `.` and `..`.
+/// Removes the `.` and `..` components from an absolute path.
 pub(super) fn tidy(path: &Path) -> String {
     let mut tidy = PathBuf::new();
     for part in path.components() {

@@ -1,5 +1,4 @@
-//! A Compose file → the objects that run it in a cluster. A pure function: files are seen through
-//! [`Context::look`].
+//! Converts a Compose file to Kubernetes objects. Does no I/O: files are read only through [`Context::look`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,79 +15,79 @@ use super::variables::Variables;
 use super::words;
 use crate::json;
 
-/// What a conversion depends on besides the Compose file.
+/// The inputs of a conversion other than the Compose file.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     /// The project's name.
     pub name: &'a str,
-    /// The namespace of the objects: volumes of two namespaces are not the same.
+    /// The namespace of the objects. It is part of each volume's path, so namespaces do not share volumes.
     pub namespace: &'a str,
-    /// The project's folder, absolute.
+    /// Absolute path of the project directory.
     pub folder: &'a Path,
-    /// Variables of the environment and of `.env`.
+    /// Variables from the environment and from `.env`.
     pub variables: &'a Variables,
-    /// The profiles that are switched on.
+    /// The enabled profiles.
     pub profiles: &'a [String],
-    /// The node on which pods run that write to folders of it.
+    /// The node for pods that use directories on their host.
     pub node: Option<&'a str>,
-    /// Whether the objects are made in the order that `depends_on` asks for.
+    /// Whether the objects will be created in `depends_on` order.
     pub keeps_order: bool,
-    /// How files are seen.
+    /// Reads local files.
     pub look: Look<'a>,
 }
 
-/// What became of a Compose file.
+/// The objects that a Compose file converts to.
 #[derive(Debug, Default)]
 pub(super) struct Conversion {
-    /// ConfigMaps, Secrets and NetworkPolicies: what services need to be there.
+    /// The ConfigMaps, Secrets and NetworkPolicies that must exist before the services start.
     pub shared: Vec<Value>,
-    /// The services; each stands behind those that it depends on.
+    /// The services, each after those that it depends on.
     pub steps: Vec<Step>,
 }
 
-/// A service and what it waits for.
+/// A converted service and its dependencies.
 #[derive(Clone, Debug)]
 pub(super) struct Step {
-    /// Its objects.
+    /// The service's objects.
     pub unit: Unit,
-    /// The names of others, and how far each must be before this one starts.
+    /// The services that this one depends on, with the state that each must reach first.
     pub after: Vec<(String, Until)>,
 }
 
-/// How far a service must be.
+/// The state that a dependency must reach (`depends_on.condition`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Until {
-    /// Its container runs.
+    /// Its container is running.
     Started,
     /// Its health check succeeds.
     Ready,
-    /// It has ended well.
+    /// It has exited successfully.
     Done,
 }
 
-/// A service before its conversion.
+/// A service that has not been converted yet.
 struct Draft<'r> {
     name: String,
     fields: Fields<'r>,
     after: Vec<Dependency>,
 }
 
-/// A service that another one waits for.
+/// One entry of `depends_on`.
 struct Dependency {
     name: String,
     until: Until,
-    /// Whether it must be in the file.
+    /// Whether it is an error if the dependency is missing or disabled.
     is_required: bool,
 }
 
-/// Converts a file. What cannot be carried over is in the remarks.
+/// Converts a Compose file. Errors and unsupported settings are added to `remarks`.
 pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Remarks) -> Conversion {
     let mut file = Item::root(file, remarks).fields();
     file.pass_over(&["name", "version"]);
     let mut contents = Contents::take(&mut file);
     check_networks(file.take_fields("networks"));
     let Some(services) = file.take("services") else {
-        file.wrong("there are no services in it; a file of version 1 needs `services:` above all");
+        file.wrong("no services found; in a version 1 file, put everything under `services:`");
         return Conversion::default();
     };
     file.finish();
@@ -122,7 +121,8 @@ pub(super) fn convert(file: Value, context: &Context<'_>, remarks: &Remarks) -> 
     }
 }
 
-/// Takes from the services what concerns several of them.
+/// Selects the enabled services and consumes the fields that relate them to each other: networks, links and
+/// `depends_on`.
 fn drafts<'r>(
     services: Fields<'r>,
     context: &Context<'_>,
@@ -140,11 +140,11 @@ fn drafts<'r>(
         let name = words::name(&own_name);
         if name != own_name {
             spot.differs(format!(
-                "is called {name} here; change the addresses that name it"
+                "renamed to {name}; update any addresses that use the old name"
             ));
         }
         if drafts.iter().any(|draft| draft.name == name) {
-            spot.wrong(format!("another service is called {name}, too"));
+            spot.wrong(format!("another service is also named {name}"));
         }
         networks.take(&name, &mut fields);
         for link in fields.take_texts("links") {
@@ -171,7 +171,7 @@ fn drafts<'r>(
                 let is_there = names.contains(name);
                 if !is_there && *is_required {
                     fields.wrong(format!(
-                        "depends on {name}, which is not there or needs --profile"
+                        "depends on {name}, which is not defined or needs --profile"
                     ));
                 }
                 is_there
@@ -203,8 +203,8 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
         let until = until.unwrap_or(Until::Started);
         if until != Until::Started && !context.keeps_order {
             item.differs(
-                "manifests have no order: this service is started again until the other is there; \
-                 `skiff compose up` waits",
+                "manifests have no start order, so this service may restart until its dependency is up; \
+                     `skiff compose up` waits instead",
             );
         }
         let name = words::name(&name);
@@ -217,7 +217,7 @@ fn dependencies(service: &mut Fields<'_>, context: &Context<'_>) -> Vec<Dependen
     after
 }
 
-/// Says what of the networks' settings is lost. They are made of rules, not of bridges.
+/// Warns about unsupported network settings. Networks become NetworkPolicies, not Docker bridges.
 fn check_networks(networks: Fields<'_>) {
     for (_, item) in networks.into_items() {
         let mut fields = item.fields();
@@ -226,8 +226,8 @@ fn check_networks(networks: Fields<'_>) {
     }
 }
 
-/// Leaves one object of each kind and name: several services may ask for one further name. A service's
-/// own name is its own.
+/// Removes objects with a duplicate kind and name, which occur when several services use the same alias. A service's
+/// own name takes priority over an alias.
 fn one_of_each_name(steps: &mut [Step], remarks: &Remarks) {
     let own = |step: &Step| {
         let name = &step.unit.name;
@@ -241,14 +241,14 @@ fn one_of_each_name(steps: &mut [Step], remarks: &Remarks) {
             let owner = taken.entry(key).or_insert_with(|| name.clone());
             if owner != name {
                 let spot = Spot::default().at("services").at(name);
-                remarks.differs(&spot, format!("the name {object} leads to {owner} only"));
+                remarks.differs(&spot, format!("the name {object} resolves only to {owner}"));
             }
             owner == name
         });
     }
 }
 
-/// Puts each step behind those that it waits for.
+/// Sorts the steps so that each comes after its dependencies. Reports a cycle as an error.
 fn in_order(mut steps: Vec<Step>, remarks: &Remarks) -> Vec<Step> {
     let mut sorted: Vec<Step> = Vec::new();
     while !steps.is_empty() {
@@ -256,7 +256,7 @@ fn in_order(mut steps: Vec<Step>, remarks: &Remarks) -> Vec<Step> {
         let is_free = |step: &Step| step.after.iter().all(|(name, _)| is_placed(name));
         let Some(next) = steps.iter().position(is_free) else {
             let names: Vec<&str> = steps.iter().map(|step| step.unit.name.as_str()).collect();
-            let text = format!("{} wait for each other", names.join(", "));
+            let text = format!("dependency cycle among {}", names.join(", "));
             remarks.wrong(&Spot::default().at("services"), text);
             break;
         };

@@ -1,4 +1,4 @@
-//! `skiff compose down`: removes what `up` has made. The folders of volumes stay.
+//! `skiff compose down`: deletes the objects that `up` created. Volume directories stay on their nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{delete, json, print, resource};
 
-/// The kinds that `up` makes; workloads go first, so that they miss nothing while they end.
+/// The kinds that `up` creates, in deletion order. Workloads come first, so that their pods still have Services and
+/// configuration while they terminate.
 const KINDS: [Kind; 6] = [
     Kind::Deployment,
     Kind::Pod,
@@ -24,7 +25,7 @@ const KINDS: [Kind; 6] = [
     Kind::NetworkPolicy,
 ];
 
-/// Runs the verb for the project of a name.
+/// Runs `skiff compose down` for the project `name`.
 pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Result<(), CliError> {
     let ours = ListOptions::labels(format!("{LABEL}={name}"));
     let scope = Some(cluster.namespace.as_str());
@@ -37,7 +38,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
         for object in &found.items {
             let key = json::key(kind, object);
             let options = DeleteOptions {
-                // A Deployment is gone when its pods are.
+                // Foreground deletion keeps a Deployment until its pods are gone.
                 propagation: Some(Propagation::Foreground),
                 ..DeleteOptions::default()
             };
@@ -56,7 +57,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     }
     if is_empty {
         print::note(&format!(
-            "Nothing of project {name} is in namespace {}.",
+            "No objects of project {name} found in namespace {}.",
             cluster.namespace
         ));
     }
@@ -66,7 +67,7 @@ pub(super) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
     Ok(())
 }
 
-/// The folders of named volumes that a workload has.
+/// The host directories of a workload's named volumes.
 fn volumes(workload: &Value) -> Vec<String> {
     let pointers = ["/spec/template/spec/volumes", "/spec/volumes"];
     let volumes = pointers

@@ -1,42 +1,41 @@
-//! What a conversion sees of this machine's files. Deciding gets a [`Look`], and only [`on_disk`]
-//! touches the disk.
+//! File access for the conversion. The conversion reads through a [`Look`] function; only [`on_disk`] touches the disk.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// The largest file that is read. More fits into no object: etcd's limit, and ours, is near it.
+/// Maximum size of a file that is read. A larger one would exceed the object size limit of both Skiff and etcd.
 const FILE_MAX: u64 = 3 << 20;
 
-/// What is at a path.
+/// What was found at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A file.
+    /// A regular file.
     File {
-        /// All of it.
+        /// The file's content.
         content: Vec<u8>,
-        /// Whether it can be run.
+        /// Whether the file is executable.
         is_program: bool,
     },
-    /// A folder, with the names in it in order.
+    /// A directory, with the sorted names of its entries.
     Folder(Vec<String>),
-    /// A socket, a device, or a file too large to be read.
+    /// A socket, a device, or a file that is too large to read.
     Other,
-    /// Nothing.
+    /// The path does not exist.
     Nothing,
 }
 
-/// Looks at a path, which is relative to the project's folder if it is not absolute.
+/// A function that reads a path. Relative paths start at the project directory.
 pub(super) type Look<'a> = &'a dyn Fn(&Path) -> io::Result<Found>;
 
-/// Looks at the disk.
+/// Returns a [`Look`] function that reads from the disk.
 pub(super) fn on_disk(project: &Path) -> impl Fn(&Path) -> io::Result<Found> + use<> {
     let project = project.to_owned();
     move |path| look(&project.join(at_home(path)))
 }
 
-/// A path with its `~` replaced by the user's folder.
+/// Expands a leading `~` to the user's home directory.
 pub(super) fn at_home(path: &Path) -> PathBuf {
     match (path.strip_prefix("~"), std::env::home_dir()) {
         (Ok(rest), Some(home)) => home.join(rest),

@@ -1,5 +1,5 @@
-//! Values of a Compose file, read by taking them. What nobody takes is told at the end: so nothing
-//! that a file says is dropped in silence.
+//! Typed access to the values of a Compose file. Reading a field consumes it, and [`Fields::finish`] warns about the
+//! remaining fields, so no setting is dropped silently.
 
 use serde_json::{Map, Value};
 use skiff_api::quantity;
@@ -7,10 +7,10 @@ use skiff_api::quantity;
 use super::remark::{Remarks, Spot};
 use super::words;
 
-/// A value and its place.
+/// A value and its key path in the Compose file.
 #[derive(Clone, Debug)]
 pub(super) struct Item<'r> {
-    /// Its place.
+    /// The key path of the value.
     pub spot: Spot,
     /// The value.
     pub value: Value,
@@ -18,7 +18,7 @@ pub(super) struct Item<'r> {
 }
 
 impl<'r> Item<'r> {
-    /// The whole of a file.
+    /// The top-level value of a file.
     pub(super) fn root(value: Value, remarks: &'r Remarks) -> Self {
         let spot = Spot::default();
         Self {
@@ -28,12 +28,12 @@ impl<'r> Item<'r> {
         }
     }
 
-    /// Says what the manifests do not do as the file says.
+    /// Adds a warning: the manifests will behave differently from this value.
     pub(super) fn differs(&self, text: impl Into<String>) {
         self.remarks.differs(&self.spot, text);
     }
 
-    /// Says that the file cannot be converted.
+    /// Adds an error: the file cannot be converted.
     pub(super) fn wrong(&self, text: impl Into<String>) {
         self.remarks.wrong(&self.spot, text);
     }
@@ -55,7 +55,7 @@ impl<'r> Item<'r> {
         }
     }
 
-    /// The items of a list. A value that is no list counts as a list of one, as Compose has it.
+    /// The items of a list. As in Compose, any other value is treated as a list of one.
     pub(super) fn items(self) -> Vec<Self> {
         let Value::Array(values) = self.value else {
             return vec![self];
@@ -68,7 +68,7 @@ impl<'r> Item<'r> {
         values.into_iter().map(item).collect()
     }
 
-    /// A text; numbers and booleans count as what they are written like.
+    /// The value as a string. Numbers and booleans are converted to strings.
     pub(super) fn text(&self) -> Option<String> {
         match &self.value {
             Value::String(text) => Some(text.clone()),
@@ -76,18 +76,18 @@ impl<'r> Item<'r> {
             Value::Bool(flag) => Some(flag.to_string()),
             Value::Null => None,
             Value::Array(_) | Value::Object(_) => {
-                self.wrong("must be a text");
+                self.wrong("must be a string");
                 None
             }
         }
     }
 
-    /// The texts of a list.
+    /// The value as a list of strings.
     pub(super) fn texts(self) -> Vec<String> {
         self.items().iter().filter_map(Self::text).collect()
     }
 
-    /// A text that means something else; `what` is what it should be.
+    /// Parses the value with `read`. On failure, adds an error in which `what` describes the expected value.
     pub(super) fn read<T>(&self, what: &str, read: impl Fn(&str) -> Option<T>) -> Option<T> {
         let text = self.text()?;
         let read = read(text.trim());
@@ -97,7 +97,7 @@ impl<'r> Item<'r> {
         read
     }
 
-    /// Whether a switch is on.
+    /// The value as a boolean; `false` if it is invalid.
     pub(super) fn is_on(&self) -> bool {
         let read = |text: &str| match text.to_ascii_lowercase().as_str() {
             "true" | "yes" | "on" | "y" | "1" => Some(true),
@@ -107,35 +107,35 @@ impl<'r> Item<'r> {
         self.read("true or false", read) == Some(true)
     }
 
-    /// An integer.
+    /// The value as an integer.
     pub(super) fn int(&self) -> Option<i64> {
         self.read("an integer", |text| text.parse().ok())
     }
 
-    /// A length of time in whole seconds, at least one.
+    /// The value as a duration, rounded up to whole seconds and at least 1.
     pub(super) fn seconds(&self) -> Option<u64> {
         let read = |text: &str| crate::args::parse_duration(text).ok();
-        let time = self.read("a length of time such as 30s or 1m30s", read)?;
+        let time = self.read("a duration such as 30s or 1m30s", read)?;
         let begun = u64::from(time.subsec_nanos() > 0);
         Some((time.as_secs() + begun).max(1))
     }
 
-    /// An amount of memory, as Kubernetes writes it.
+    /// The value as an amount of memory, formatted as a Kubernetes quantity.
     pub(super) fn bytes(&self) -> Option<String> {
         self.read("an amount of memory such as 512m or 1gb", words::bytes)
             .map(quantity::format_bytes)
     }
 
-    /// A command: a list of words, or a text that is cut into words as a shell does.
+    /// The value as a command: either a list of words, or a string that is split as a shell would.
     pub(super) fn command(self) -> Vec<String> {
         if self.value.is_array() {
             return self.texts();
         }
-        self.read("a command: a quote is not closed", words::split)
+        self.read("a valid command: a quote is not closed", words::split)
             .unwrap_or_default()
     }
 
-    /// The permissions of a file: octal, if they are written with a zero in front.
+    /// The value as a file mode. A leading `0` or `0o` means octal.
     pub(super) fn mode(&self) -> Option<i64> {
         let octal = |text: &str| {
             let digits = text.strip_prefix("0o").or_else(|| text.strip_prefix('0'));
@@ -144,65 +144,65 @@ impl<'r> Item<'r> {
                 _ => text.parse().ok(),
             }
         };
-        self.read("the permissions of a file such as 0440", octal)
+        self.read("a file mode such as 0440", octal)
     }
 }
 
-/// The fields of a mapping that nobody has taken yet.
+/// The fields of a mapping that have not been consumed yet.
 #[derive(Clone, Debug)]
 pub(super) struct Fields<'r> {
-    /// The place of the mapping.
+    /// The key path of the mapping.
     pub spot: Spot,
     map: Map<String, Value>,
     remarks: &'r Remarks,
 }
 
 impl<'r> Fields<'r> {
-    /// Says what the manifests do not do as the file says.
+    /// Adds a warning: the manifests will behave differently from this mapping.
     pub(super) fn differs(&self, text: impl Into<String>) {
         self.remarks.differs(&self.spot, text);
     }
 
-    /// Says that the file cannot be converted.
+    /// Adds an error: the file cannot be converted.
     pub(super) fn wrong(&self, text: impl Into<String>) {
         self.remarks.wrong(&self.spot, text);
     }
 
-    /// Takes a field; one that is null is as good as absent.
+    /// Consumes a field. A null field is treated as absent.
     pub(super) fn take(&mut self, name: &str) -> Option<Item<'r>> {
         let value = self.map.remove(name).filter(|value| !value.is_null())?;
         Some(self.item(name, value))
     }
 
-    /// Looks at a field and leaves it there.
+    /// Returns a field without consuming it.
     pub(super) fn peek(&self, name: &str) -> Option<&Value> {
         self.map.get(name)
     }
 
-    /// Takes a field that is a mapping; an empty one if it is absent.
+    /// Consumes a field as a mapping, which is empty if the field is absent.
     pub(super) fn take_fields(&mut self, name: &str) -> Self {
         let value = self.map.remove(name).unwrap_or_default();
         self.item(name, value).fields()
     }
 
-    /// Takes the texts of a field.
+    /// Consumes a field as a list of strings.
     pub(super) fn take_texts(&mut self, name: &str) -> Vec<String> {
         self.take(name).map(Item::texts).unwrap_or_default()
     }
 
-    /// Takes whether a field is a switch that is on.
+    /// Consumes a field as a boolean; `false` if it is absent.
     pub(super) fn take_switch(&mut self, name: &str) -> bool {
         self.take(name).is_some_and(|item| item.is_on())
     }
 
-    /// Takes fields that say nothing about what runs.
+    /// Discards fields without a warning.
     pub(super) fn pass_over(&mut self, names: &[&str]) {
         for name in names {
             self.map.remove(*name);
         }
     }
 
-    /// All fields with their names, also those that are null.
+    /// All remaining fields with their names, including null ones.
     pub(super) fn into_items(mut self) -> Vec<(String, Item<'r>)> {
         let map = std::mem::take(&mut self.map);
         let item = |(name, value): (String, Value)| (name.clone(), self.item(&name, value));
@@ -217,8 +217,8 @@ impl<'r> Fields<'r> {
         }
     }
 
-    /// Says that fields are left which have no counterpart. Those that begin with `x-` are the file's
-    /// own business.
+    /// Warns that the remaining fields are not supported. Skips `x-` extension fields and values that are null, false
+    /// or empty.
     pub(super) fn finish(self) {
         for (name, value) in &self.map {
             let says_nothing = match value {
@@ -229,7 +229,7 @@ impl<'r> Fields<'r> {
             };
             if !name.starts_with("x-") && !says_nothing {
                 let spot = self.spot.at(name);
-                self.remarks.differs(&spot, "has no counterpart, left out");
+                self.remarks.differs(&spot, "not supported; ignored");
             }
         }
     }

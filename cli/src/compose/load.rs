@@ -1,5 +1,5 @@
-//! Several Compose files → one value: variables filled in, `include` and `extends` followed, services
-//! in one form, all relative paths relative to the project's folder.
+//! Loads several Compose files into one value. Interpolates variables, resolves `include` and `extends`, normalizes the
+//! services, and makes relative paths relative to the project directory.
 
 use std::path::{Path, PathBuf};
 
@@ -12,15 +12,15 @@ use super::remark::{Remarks, Spot};
 use super::variables::{self, Variables};
 use crate::error::CliError;
 
-/// How many files or services may lead from one to the next. Nobody writes more, and a circle ends.
+/// Maximum depth of `include` and `extends`. It is far above real use, and stops cycles.
 const STEPS_MAX: usize = 32;
 
-/// A file as its user names it, and where it is.
+/// A file's display name and its path.
 #[derive(Clone, Debug)]
 pub(super) struct Source {
-    /// For messages.
+    /// The name used in messages.
     pub name: String,
-    /// Relative to the project's folder, or absolute.
+    /// Absolute, or relative to the project directory.
     pub path: PathBuf,
 }
 
@@ -33,7 +33,7 @@ pub(super) struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    /// A loader that has read nothing.
+    /// Creates a loader.
     pub(super) fn new(look: Look<'a>, variables: &'a Variables, remarks: &'a Remarks) -> Self {
         Self {
             look,
@@ -43,10 +43,10 @@ impl<'a> Loader<'a> {
         }
     }
 
-    /// Reads files, each above the one before it.
+    /// Reads and merges `files`; later files override earlier ones.
     ///
     /// # Errors
-    /// A file that cannot be read or is no YAML, and what leads to no service or file.
+    /// If a file cannot be read or is not YAML, or if `include` or `extends` refers to a missing file or service.
     pub(super) fn load(&mut self, files: &[Source]) -> Result<Value, CliError> {
         let mut all = Value::Object(Map::new());
         for file in files {
@@ -65,7 +65,7 @@ impl<'a> Loader<'a> {
         let wrong = |why: &str| CliError::Usage(format!("{}: {why}", source.name));
         let steps = steps
             .checked_sub(1)
-            .ok_or_else(|| wrong("include or extends lead on and on"))?;
+            .ok_or_else(|| wrong("include or extends is cyclic or nested too deeply"))?;
         let text = read_text(self.look, source)?;
         let mut value = manifest::parse_value(&source.name, &text)?;
         self.texts.push((source.name.clone(), text));
@@ -79,7 +79,7 @@ impl<'a> Loader<'a> {
             merge::relocate(&mut value, folder);
         }
         let Value::Object(fields) = &mut value else {
-            return Err(wrong("this is no Compose file"));
+            return Err(wrong("not a Compose file"));
         };
         let included = fields.remove("include");
         if let Some(Value::Object(services)) = fields.get_mut("services") {
@@ -101,7 +101,7 @@ impl<'a> Loader<'a> {
         Ok(value)
     }
 
-    /// A service above those that it extends.
+    /// Returns the service `name` merged over the services that it extends.
     fn extended(
         &mut self,
         services: &Map<String, Value>,
@@ -113,7 +113,7 @@ impl<'a> Loader<'a> {
         let found = services.get(name);
         let mut service = found
             .cloned()
-            .ok_or_else(|| wrong(format!("there is no service {name:?} to extend")))?;
+            .ok_or_else(|| wrong(format!("cannot extend service {name:?}: it is not defined")))?;
         let extends = service
             .as_object_mut()
             .and_then(|fields| fields.remove("extends"));
@@ -126,10 +126,10 @@ impl<'a> Loader<'a> {
             ),
         };
         let spot = format!("services.{name}.extends");
-        let base = base.ok_or_else(|| wrong(format!("{spot}: a service must be named")))?;
+        let base = base.ok_or_else(|| wrong(format!("{spot}: a service name is required")))?;
         let steps = steps
             .checked_sub(1)
-            .ok_or_else(|| wrong(format!("{spot}: leads on and on")))?;
+            .ok_or_else(|| wrong(format!("{spot}: cyclic or nested too deeply")))?;
         let below = match file {
             None => self.extended(services, base, (source, folder), steps)?,
             Some(file) => {
@@ -150,10 +150,10 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// The text of a file.
+/// Reads a file as text.
 ///
 /// # Errors
-/// There is none, or it is no text.
+/// If the file is missing, unreadable or not UTF-8.
 pub(super) fn read_text(look: Look<'_>, source: &Source) -> Result<String, CliError> {
     let wrong = |why: &str| CliError::Usage(format!("{}: {why}", source.name));
     let found = look(&source.path).map_err(|cause| CliError::File {
@@ -163,14 +163,14 @@ pub(super) fn read_text(look: Look<'_>, source: &Source) -> Result<String, CliEr
     })?;
     match found {
         Found::File { content, .. } => {
-            String::from_utf8(content).map_err(|_| wrong("this is no UTF-8 text"))
+            String::from_utf8(content).map_err(|_| wrong("not valid UTF-8"))
         }
-        Found::Folder(_) | Found::Other => Err(wrong("this is no file that can be read")),
+        Found::Folder(_) | Found::Other => Err(wrong("not a regular file, or too large")),
         Found::Nothing => Err(wrong("no such file")),
     }
 }
 
-/// The files that `include` names: texts, or mappings with a path or several.
+/// The paths listed in `include`. Each entry is a string, or a mapping whose `path` is a string or a list.
 fn included_paths(include: Option<Value>) -> Vec<String> {
     let items = include.map(one_or_many).unwrap_or_default().into_iter();
     let paths = items.flat_map(|mut item| match item.get_mut("path").map(Value::take) {

@@ -1,4 +1,4 @@
-//! Objects as `up` applies them: in their namespace, and with marks by which they are found again.
+//! Prepares converted objects for `up`: sets their namespace, the project label and the file hash annotation.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -10,13 +10,13 @@ use super::remark::Spot;
 use crate::input::Manifest;
 use crate::json;
 
-/// The label of all objects that `up` makes; its value is the project's name.
+/// Label on every object that `up` creates. Its value is the project name.
 pub(super) const LABEL: &str = "compose.skiff.io/project";
 
-/// The annotation of a pod that changes with the content of its files.
+/// Pod annotation that holds a hash of the pod's ConfigMaps and Secrets.
 const FILES: &str = "compose.skiff.io/files";
 
-/// The manifests of a service's objects.
+/// Turns a service's objects into manifests with the namespace and the project label.
 pub(super) fn manifests(
     project: &Project,
     namespace: &str,
@@ -44,8 +44,8 @@ pub(super) fn manifests(
     objects.iter().filter_map(manifest).collect()
 }
 
-/// Marks the pods of a workload with the content of their ConfigMaps and Secrets. Pods do not see that a
-/// single file has changed: with another mark they are replaced.
+/// Annotates a workload's pods with a hash of their ConfigMaps and Secrets. Single-file mounts are not updated in a
+/// running pod, so a changed hash is needed to replace it.
 pub(super) fn mark_files(workload: &mut Value, shared: &[Value]) {
     let is_pod = json::text(workload, "/kind") == "Pod";
     let pod = if is_pod { "" } else { "/spec/template" };

@@ -1,23 +1,23 @@
-//! One Compose file above another: what the upper one says counts, and lists grow. Services are first
-//! brought into one form, since much can be written as a list or as a mapping.
+//! Merges Compose files: later values override earlier ones, and lists are concatenated. Services are normalized first,
+//! because many fields can be written as either a list or a mapping.
 
 use std::path::Path;
 
 use serde_json::{Map, Value};
 
-/// Fields of a service that are mappings, also where they are written as a list of `NAME=VALUE`.
+/// Service fields that are normalized from a list of `NAME=VALUE` to a mapping.
 const MAPPINGS: [&str; 4] = ["environment", "labels", "annotations", "sysctls"];
 
-/// Fields of a service that are mappings, also where they are written as a list of names.
+/// Service fields that are normalized from a list of names to a mapping.
 const NAMED: [&str; 2] = ["depends_on", "networks"];
 
-/// Fields of a service that are lists, also where they are written as one text.
+/// Service fields that are normalized from a single string to a list.
 const LISTS: [&str; 5] = ["dns", "dns_search", "env_file", "profiles", "tmpfs"];
 
-/// Lists of which the upper one counts, not both.
+/// Lists that an override replaces instead of extending.
 const REPLACED: [&str; 3] = ["command", "entrypoint", "test"];
 
-/// Brings a service into one form.
+/// Normalizes the fields of a service that can be written in several forms.
 pub(super) fn unify(service: &mut Value) {
     let Some(fields) = service.as_object_mut() else {
         return;
@@ -38,7 +38,7 @@ pub(super) fn unify(service: &mut Value) {
     }
 }
 
-/// Makes a mapping of a field that is a list.
+/// Converts the field `name` to a mapping if it is a list.
 fn reshape(fields: &mut Map<String, Value>, name: &str, entry: impl Fn(String) -> (String, Value)) {
     let text = |item: &Value| item.as_str().map_or(item.to_string(), str::to_owned);
     if let Some(value) = fields.get_mut(name)
@@ -48,7 +48,7 @@ fn reshape(fields: &mut Map<String, Value>, name: &str, entry: impl Fn(String) -
     }
 }
 
-/// Puts one value above another.
+/// Merges `above` over `below`. `field` is the key of both values.
 pub(super) fn merge(field: &str, below: Value, above: Value) -> Value {
     match (below, above) {
         (below, Value::Null) => below,
@@ -73,7 +73,7 @@ pub(super) fn merge(field: &str, below: Value, above: Value) -> Value {
     }
 }
 
-/// Whether an item of a list takes the place of another: of volumes there is one for each path.
+/// Whether the list item `new` replaces `old`: they are equal, or they are volumes with the same mount path.
 fn same_item(field: &str, old: &Value, new: &Value) -> bool {
     old == new || field == "volumes" && target(old).is_some() && target(old) == target(new)
 }
@@ -88,7 +88,7 @@ fn target(volume: &Value) -> Option<&str> {
     Some(parts.next().unwrap_or(first))
 }
 
-/// Makes the relative paths of a file relative to the project, whose folder is not the file's.
+/// Rewrites the relative paths of a file in `folder` so that they are relative to the project directory.
 pub(super) fn relocate(file: &mut Value, folder: &Path) {
     let of_services = file.get_mut("services").and_then(Value::as_object_mut);
     for service in of_services.into_iter().flat_map(Map::values_mut) {
@@ -119,7 +119,7 @@ fn relocate_service(service: &mut Value, folder: &Path) {
         } else {
             Some(volume)
         };
-        // Without a dot in front it is the name of a volume.
+        // A source that does not start with a dot is a volume name or needs no rewriting.
         shift(
             source.filter(|source| source.as_str().is_some_and(|s| s.starts_with('.'))),
             folder,

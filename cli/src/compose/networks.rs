@@ -1,4 +1,4 @@
-//! How services find each other, and who is kept apart: Services and NetworkPolicies.
+//! Converts Compose networks: Services provide the DNS names, and NetworkPolicies isolate the networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,13 +9,13 @@ use super::item::Fields;
 use super::ports::{self, Port};
 use super::words;
 
-/// What the labels begin with that say which networks a pod is on.
+/// Prefix of the pod labels that record network membership.
 const LABEL: &str = "network/";
 
-/// The network of services that name none.
+/// The network of services that do not list any.
 const DEFAULT: &str = "default";
 
-/// Which service is on which networks.
+/// The networks and aliases of each service.
 #[derive(Debug, Default)]
 pub(super) struct Networks {
     members: BTreeMap<String, BTreeSet<String>>,
@@ -23,7 +23,7 @@ pub(super) struct Networks {
 }
 
 impl Networks {
-    /// Takes the networks of a service.
+    /// Consumes a service's `networks` and `container_name`.
     pub(super) fn take(&mut self, name: &str, service: &mut Fields<'_>) {
         let mut networks = BTreeSet::new();
         let mut aliases = BTreeSet::new();
@@ -37,20 +37,20 @@ impl Networks {
         if networks.is_empty() {
             networks.insert(DEFAULT.to_owned());
         }
-        // Other containers find a container by its own name, too.
+        // In Docker, the container name is also a DNS name.
         let own = service.take("container_name");
         aliases.extend(own.and_then(|own| own.text()));
         self.members.insert(name.to_owned(), networks);
         self.aliases.insert(name.to_owned(), aliases);
     }
 
-    /// Says that other services call this one by another name.
+    /// Records an alias from `links` for the service `name`.
     pub(super) fn link(&mut self, name: &str, alias: &str) {
         let aliases = self.aliases.entry(name.to_owned()).or_default();
         aliases.insert(alias.to_owned());
     }
 
-    /// The further names of a service, as the cluster can have them.
+    /// The aliases of a service, converted to valid object names.
     pub(super) fn aliases(&self, name: &str) -> BTreeSet<String> {
         let aliases = self.aliases.get(name).into_iter().flatten();
         let mut names: BTreeSet<String> = aliases.map(|alias| words::name(alias)).collect();
@@ -58,20 +58,20 @@ impl Networks {
         names
     }
 
-    /// Whether some services share no network: only then somebody must be kept apart.
+    /// Whether any two services have no network in common. Only then are NetworkPolicies needed.
     fn separate(&self) -> bool {
         let mut all = self.members.values();
         all.any(|one| self.members.values().any(|other| one.is_disjoint(other)))
     }
 
-    /// The labels that put a service's pods on its networks.
+    /// The network membership labels of a service's pods; none if no isolation is needed.
     pub(super) fn labels(&self, name: &str) -> Map<String, Value> {
         let networks = self.members.get(name).filter(|_| self.separate());
         let label = |network: &String| (format!("{LABEL}{network}"), "member".into());
         networks.into_iter().flatten().map(label).collect()
     }
 
-    /// The rules that keep services apart which share no network.
+    /// One NetworkPolicy per network that allows traffic from its members; none if no isolation is needed.
     pub(super) fn policies(&self) -> Vec<Value> {
         if !self.separate() {
             return Vec::new();
@@ -86,7 +86,7 @@ impl Networks {
         networks.into_iter().map(policy).collect()
     }
 
-    /// The rule that lets everybody reach the published ports of a service that is kept apart.
+    /// The NetworkPolicy that allows any source to reach the published ports of an isolated service.
     pub(super) fn opening(&self, name: &str, ports: &[Port]) -> Option<Value> {
         let published = ports::published(ports);
         if published.is_empty() || !self.separate() {
@@ -103,8 +103,8 @@ fn named_policy(name: &str, pods: &Value, ingress: &Value) -> Value {
         "spec": {"podSelector": pods, "ingress": ingress}})
 }
 
-/// The Service by whose name others find the pods of a unit. One without ports leads to the pods
-/// themselves, at any port, as names do with Docker.
+/// A Service called `name` for the pods labeled `app=<pods>`. Without ports it is headless, so that the name reaches
+/// every port of the pods, as in Docker.
 pub(super) fn service(name: &str, pods: &str, ports: &[Port]) -> Value {
     let ports = ports::of_service(ports);
     let mut spec = Build::default();

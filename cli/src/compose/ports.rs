@@ -1,6 +1,6 @@
-//! `ports` and `expose` → the ports of a container and of the Service in front of it.
+//! Converts `ports` and `expose` to container ports and Service ports.
 //!
-//! A published port is one of the node on which the pod runs, as it is with Docker.
+//! A published port becomes a `hostPort` on the pod's node, as in Docker.
 
 use std::ops::RangeInclusive;
 
@@ -9,30 +9,30 @@ use serde_json::{Value, json};
 use super::build::Build;
 use super::item::{Fields, Item};
 
-/// The most ports that one line may stand for: each becomes entries of several objects.
+/// Maximum size of a port range. Each port adds entries to several objects.
 const RANGE_MAX: usize = 256;
 
 /// A port of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Port {
-    /// In the container.
+    /// The port number inside the container.
     pub inside: u16,
     /// `TCP`, `UDP` or `SCTP`.
     pub protocol: &'static str,
-    /// On the node, if it is published.
+    /// The host port, if the port is published.
     pub outside: Option<Outside>,
 }
 
-/// A port of a node.
+/// A published port on the node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Outside {
-    /// The node's address; any if empty.
+    /// The host address to bind; empty for all addresses.
     pub ip: String,
-    /// The port.
+    /// The port number.
     pub port: u16,
 }
 
-/// Takes the ports of a service.
+/// Consumes a service's `ports` and `expose`.
 pub(super) fn take(service: &mut Fields<'_>) -> Vec<Port> {
     const WHAT: &str = "a port such as 8080:80 or 127.0.0.1:53:53/udp";
     let mut ports: Vec<Port> = Vec::new();
@@ -45,8 +45,7 @@ pub(super) fn take(service: &mut Fields<'_>) -> Vec<Port> {
         };
         if read.iter().any(|port| port.outside.is_none()) {
             spot.differs(
-                "Docker would choose a port of the machine; name one, or it is reached inside the \
-                 cluster only",
+                "Docker would choose a random host port; specify one, or the port is reachable only inside the cluster",
             );
         }
         ports.extend(read);
@@ -65,7 +64,7 @@ fn same_inside(a: &Port, b: &Port) -> bool {
     (a.inside, a.protocol) == (b.inside, b.protocol)
 }
 
-/// `[[IP:]OUTSIDE:]INSIDE[/PROTOCOL]`, where ports may be ranges.
+/// Parses the short syntax, `[[IP:]HOST_PORT:]CONTAINER_PORT[/PROTOCOL]`. Ports may be ranges.
 fn read_short(text: &str) -> Option<Vec<Port>> {
     let (text, protocol) = match text.rsplit_once('/') {
         Some((text, name)) => (text, protocol(name)?),
@@ -90,7 +89,7 @@ fn read_long(mut port: Fields<'_>) -> Vec<Port> {
     };
     port.finish();
     let read = |inside: &str| pair(inside, &outside, &ip, protocol?);
-    let read = inside.read("a port with a fitting published one", read);
+    let read = inside.read("a port or range that matches the published one", read);
     read.unwrap_or_default()
 }
 
@@ -100,12 +99,13 @@ fn protocol(name: &str) -> Option<&'static str> {
         .find(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// The ports of a range inside, each with its own outside.
+/// Pairs each port of the container range `inside` with its port in the host range `outside`.
 fn pair(inside: &str, outside: &str, ip: &str, protocol: &'static str) -> Option<Vec<Port>> {
     let inside = range(inside)?;
     let outside = match outside {
         "" => None,
-        // One port inside takes the first that is free outside, says Compose; here it is the first.
+        // For a single container port, Compose uses the first free port of the host range. Skiff always uses the
+        // first.
         text => Some(range(text)?),
     };
     let fits = |outside: &RangeInclusive<u16>| inside.len() == 1 || inside.len() == outside.len();
@@ -131,7 +131,7 @@ fn range(text: &str) -> Option<RangeInclusive<u16>> {
     (0 < first && first <= last).then_some(first..=last)
 }
 
-/// The ports as a container has them.
+/// The `ports` of the container.
 pub(super) fn of_container(ports: &[Port]) -> Vec<Value> {
     let port = |port: &Port| {
         let mut built = Build::default();
@@ -148,7 +148,7 @@ pub(super) fn of_container(ports: &[Port]) -> Vec<Value> {
     ports.iter().map(port).collect()
 }
 
-/// The ports as a Service has them: each once, with a name if there are several.
+/// The `ports` of the Service, without duplicates. They are named if there are several.
 pub(super) fn of_service(ports: &[Port]) -> Vec<Value> {
     let mut once: Vec<&Port> = Vec::new();
     for port in ports {
@@ -171,7 +171,7 @@ pub(super) fn of_service(ports: &[Port]) -> Vec<Value> {
     once.iter().map(port).collect()
 }
 
-/// The rule that lets everybody reach the published ports, as a NetworkPolicy has it.
+/// The published ports, in the form of a NetworkPolicy rule's `ports`.
 pub(super) fn published(ports: &[Port]) -> Vec<Value> {
     let published = ports.iter().filter(|port| port.outside.is_some());
     published

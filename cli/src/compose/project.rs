@@ -1,5 +1,4 @@
-//! Finding a project: its files, its name, its variables. Then converting it, and telling what there
-//! is to tell.
+//! Finds a Compose project's files, name and variables, converts the project and prints the diagnostics.
 
 use std::env;
 use std::path::{Path, PathBuf};
@@ -16,7 +15,7 @@ use crate::args::ProjectArgs;
 use crate::error::CliError;
 use crate::print;
 
-/// The names of Compose files, the best first.
+/// Default names of a Compose file, in order of preference.
 const NAMES: [&str; 4] = [
     "compose.yaml",
     "compose.yml",
@@ -24,34 +23,34 @@ const NAMES: [&str; 4] = [
     "docker-compose.yaml",
 ];
 
-/// A project that was read.
+/// A loaded Compose project.
 #[derive(Debug)]
 pub(super) struct Project {
-    /// Its name.
+    /// The project name.
     pub name: String,
     folder: PathBuf,
     value: Value,
     variables: Variables,
     profiles: Vec<String>,
-    /// What there is to say already.
+    /// Diagnostics from loading the files.
     remarks: Vec<Remark>,
-    /// The names and texts of its files.
+    /// The name and text of each file, for finding line numbers.
     texts: Vec<(String, String)>,
 }
 
-/// What a conversion is for.
+/// Options of a conversion.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Purpose<'a> {
     /// The namespace of the objects.
     pub namespace: &'a str,
-    /// The node of pods that write to folders.
+    /// The node for pods that use directories on their host.
     pub node: Option<&'a str>,
-    /// Whether `depends_on` is kept to.
+    /// Whether the objects will be created in `depends_on` order.
     pub keeps_order: bool,
 }
 
 impl Project {
-    /// Reads the project that the command line names, or that of this folder or of one above it.
+    /// Reads the project given on the command line, or the nearest one in the current directory or its parents.
     pub(super) fn read(args: &ProjectArgs) -> Result<Self, CliError> {
         let here = env::current_dir().map_err(|source| CliError::File {
             doing: "find",
@@ -85,7 +84,7 @@ impl Project {
         })
     }
 
-    /// Converts the project, and keeps what there is to say to itself.
+    /// Converts the project and returns the diagnostics without printing them.
     pub(super) fn try_convert(&self, purpose: Purpose<'_>) -> (Conversion, Vec<Remark>) {
         let remarks = Remarks::default();
         let look = files::on_disk(&self.folder);
@@ -103,10 +102,10 @@ impl Project {
         (conversion, remarks.into_list())
     }
 
-    /// Converts the project, and tells what differs from what the files say.
+    /// Converts the project and prints all warnings and errors.
     ///
     /// # Errors
-    /// [`CliError::Reported`] if something cannot be converted; that was told then.
+    /// [`CliError::Reported`] if something cannot be converted.
     pub(super) fn convert(&self, purpose: Purpose<'_>) -> Result<Conversion, CliError> {
         let (conversion, remarks) = self.try_convert(purpose);
         let mut outcome = Ok(conversion);
@@ -127,7 +126,7 @@ impl Project {
         outcome
     }
 
-    /// Where something stands: in the last of the files that say most about it.
+    /// The file and line of a key path. Picks the file that matches most of the path, and the last such file on a tie.
     pub(super) fn place(&self, spot: &Spot) -> Place {
         let lines = self
             .texts
@@ -150,7 +149,7 @@ fn named(here: &Path, file: &Path) -> Source {
     }
 }
 
-/// The Compose file of a folder or of the nearest one above it, and what overrides it.
+/// Finds the nearest Compose file in `here` or its parents, and its override file if there is one.
 fn find(here: &Path) -> Result<Vec<Source>, CliError> {
     for folder in here.ancestors() {
         let Some(name) = NAMES.into_iter().find(|name| folder.join(name).is_file()) else {
@@ -169,11 +168,11 @@ fn find(here: &Path) -> Result<Vec<Source>, CliError> {
         return Ok(names.map(source).collect());
     }
     Err(CliError::Usage(
-        "there is no compose.yaml here; name a Compose file with --file".into(),
+        "no compose.yaml found in this directory or its parents; specify a Compose file with --file".into(),
     ))
 }
 
-/// The variables of the environment, and below them those of `.env` or of the files that are named.
+/// The variables from `--env-file` or `.env`, overridden by the process environment.
 fn all_variables(here: &Path, folder: &Path, args: &ProjectArgs) -> Result<Variables, CliError> {
     let outer: Variables = env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
@@ -200,7 +199,7 @@ fn all_variables(here: &Path, folder: &Path, args: &ProjectArgs) -> Result<Varia
     Ok(all)
 }
 
-/// A project's name as Compose allows it: small letters, digits, dashes and underscores.
+/// Normalizes a project name as Compose does: lowercase letters, digits, dashes and underscores.
 fn project_name(text: &str) -> String {
     let allowed = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     let name: String = text.to_ascii_lowercase().chars().filter(allowed).collect();

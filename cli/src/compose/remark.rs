@@ -1,21 +1,21 @@
-//! What is said about a Compose file, each time with the place that it is about.
+//! Warnings and errors about a Compose file, each with the key path that it refers to.
 
 use std::cell::RefCell;
 use std::fmt;
 
-/// The way to a value in a Compose file, `services.web.ports`.
+/// The key path of a value in a Compose file, such as `services.web.ports`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Spot(Vec<String>);
 
 impl Spot {
-    /// The way to something inside.
+    /// This path extended by `key`.
     pub(super) fn at(&self, key: &str) -> Self {
         let mut keys = self.0.clone();
         keys.push(key.to_owned());
         Self(keys)
     }
 
-    /// The keys on the way.
+    /// The keys of the path, outermost first.
     pub(super) fn keys(&self) -> &[String] {
         &self.0
     }
@@ -27,37 +27,37 @@ impl fmt::Display for Spot {
     }
 }
 
-/// How much a remark matters.
+/// The severity of a diagnostic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
     /// The file cannot be converted.
     Wrong,
-    /// The manifests do less than the file says, or something else.
+    /// The manifests ignore the setting or behave differently.
     Differs,
 }
 
-/// One remark.
+/// One warning or error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Remark {
-    /// What it is about.
+    /// The key path that it refers to.
     pub spot: Spot,
-    /// How much it matters.
+    /// Its severity.
     pub weight: Weight,
-    /// What is to be said.
+    /// The message.
     pub text: String,
 }
 
-/// The remarks of one conversion. Whoever finds something adds it, and goes on.
+/// Collects the diagnostics of one conversion, which continues after an error so that all are reported.
 #[derive(Debug, Default)]
 pub(super) struct Remarks(RefCell<Vec<Remark>>);
 
 impl Remarks {
-    /// Says that the file cannot be converted.
+    /// Adds an error: the file cannot be converted.
     pub(super) fn wrong(&self, spot: &Spot, text: impl Into<String>) {
         self.add(spot, Weight::Wrong, text.into());
     }
 
-    /// Says what the manifests do not do as the file says.
+    /// Adds a warning: the manifests will behave differently from the file.
     pub(super) fn differs(&self, spot: &Spot, text: impl Into<String>) {
         self.add(spot, Weight::Differs, text.into());
     }
@@ -71,14 +71,14 @@ impl Remarks {
         }
     }
 
-    /// All of them, in the order in which they were found.
+    /// All diagnostics, in the order in which they were added.
     pub(super) fn into_list(self) -> Vec<Remark> {
         self.0.into_inner()
     }
 }
 
-/// The line, counted from 1, of a value in a text of block-style YAML, and how many keys of the way
-/// to the value were found. Keys inside of `{…}` are not found: then it is the line of what is around.
+/// Finds a key path in block-style YAML. Returns the 1-based line and the number of keys that matched. Keys inside flow
+/// mappings (`{…}`) are not found; the line of the enclosing key is returned instead.
 pub(super) fn line_of(text: &str, spot: &Spot) -> (usize, usize) {
     let lines: Vec<&str> = text.lines().collect();
     let indent = |line: &str| line.len() - line.trim_start().len();

@@ -1,5 +1,5 @@
-//! A service of a Compose file → the objects that run it: a Deployment, or a Pod if it ends by itself,
-//! and the Services by whose names others find it.
+//! Converts a Compose service to a Deployment (or a Pod, if it runs to completion) and to the Services for its DNS
+//! names.
 
 use serde_json::{Map, Value, json};
 
@@ -12,49 +12,61 @@ use super::networks::{self, Networks};
 use super::ports::{self, Port};
 use super::storage::Storage;
 
-/// Fields without a counterpart of which there is more to say than that.
+/// Unsupported fields that get a specific hint instead of the generic warning.
 const HINTS: [(&str, &str); 8] = [
-    ("devices", "a pod gets no devices of its node"),
-    ("external_links", "name a Service of type ExternalName"),
+    (
+        "devices",
+        "not converted; offer the device with `skiff agent --device` and request it as a resource",
+    ),
+    (
+        "external_links",
+        "not supported; use a Service of type ExternalName",
+    ),
     (
         "init",
-        "there is no init process; the program itself must end on SIGTERM",
+        "no init process is added; the program itself must exit on SIGTERM",
     ),
     (
         "logging",
-        "the node keeps what containers print, see `skiff logs`",
+        "not supported; the node stores container output, see `skiff logs`",
     ),
-    ("network_mode", "only host has a counterpart"),
-    ("ulimits", "the limits of the node's Docker Engine hold"),
-    ("develop", "this is for `docker compose watch`"),
-    ("volumes_from", "name the volumes here as well"),
+    ("network_mode", "only host is supported"),
+    (
+        "ulimits",
+        "not supported; the limits of the node's Docker daemon apply",
+    ),
+    ("develop", "ignored; only `docker compose watch` uses it"),
+    (
+        "volumes_from",
+        "not supported; list the volumes in this service too",
+    ),
 ];
 
-/// How long a service runs.
+/// The restart behavior of a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Run {
-    /// It is started again whenever it ends.
+    /// Restart whenever it exits.
     Always,
-    /// It is started again until it succeeds.
+    /// Restart until it succeeds.
     UntilSuccess,
-    /// It runs once.
+    /// Never restart.
     Once,
 }
 
-/// The objects of one service.
+/// The objects that one Compose service converts to.
 #[derive(Clone, Debug)]
 pub(super) struct Unit {
-    /// Its name in the cluster.
+    /// The service's name in the cluster.
     pub name: String,
-    /// Its objects; the workload is the first.
+    /// The objects, starting with the workload.
     pub objects: Vec<Value>,
-    /// Whether it writes to a folder of a node.
+    /// Whether the service uses a directory on its host and is therefore tied to one node.
     pub is_on_node: bool,
-    /// Whether something says when it is ready.
+    /// Whether the service has a health check.
     pub has_check: bool,
 }
 
-/// Takes a whole service. `is_awaited` says that others wait for its end.
+/// Converts a whole service. `is_awaited` means that another service waits for this one to complete.
 pub(super) fn unit(
     name: &str,
     mut service: Fields<'_>,
@@ -78,7 +90,7 @@ pub(super) fn unit(
     container.set("volumeMounts", storage.mounts);
     let is_on_node = storage.is_on_node;
     if is_on_node && context.node.is_none() {
-        service.differs("finds its files only on one node; name that with --node NAME");
+        service.differs("its files exist on only one node; specify that node with --node NAME");
     }
     let mut pod = pod(&mut service, is_on_host);
     if let Some(node) = context.node.filter(|_| is_on_node) {
@@ -111,12 +123,12 @@ pub(super) fn unit(
     }
 }
 
-/// Tells what of a service is left.
+/// Warns about the fields of a service that were not converted.
 fn finish(mut service: Fields<'_>, mut deploy: Fields<'_>) {
     if let Some(mode) = deploy.take("mode")
         && mode.value != "replicated"
     {
-        mode.differs("runs as often as replicas says, not once on each node");
+        mode.differs("not supported; the service runs with the given replicas, not once per node");
     }
     deploy.finish();
     for (field, hint) in HINTS {
@@ -127,7 +139,7 @@ fn finish(mut service: Fields<'_>, mut deploy: Fields<'_>) {
     service.finish();
 }
 
-/// The Services of a unit, and the rule that opens its published ports.
+/// The Services for a service's name and aliases, and the NetworkPolicy for its published ports.
 fn names(name: &str, networks: &Networks, ports: &[Port]) -> Vec<Value> {
     let aliases = networks.aliases(name);
     let names = std::iter::once(name.to_owned()).chain(aliases);
@@ -148,13 +160,13 @@ fn run(service: &mut Fields<'_>, deploy: &mut Fields<'_>, is_awaited: bool) -> R
         "no" | "none" | "false" => Some(Run::Once),
         text => text.starts_with("on-failure").then_some(Run::UntilSuccess),
     };
-    let run = condition.read("one of always, unless-stopped, on-failure and no", read);
+    let run = condition.read("one of always, unless-stopped, on-failure or no", read);
     if condition
         .value
         .as_str()
         .is_some_and(|text| text.contains(':'))
     {
-        condition.differs("it is tried again without end");
+        condition.differs("the retry limit is ignored; the container restarts until it succeeds");
     }
     run.unwrap_or(default)
 }
@@ -163,12 +175,12 @@ fn replicas(service: &mut Fields<'_>, deploy: &mut Fields<'_>, run: Run) -> Opti
     let scale = service.take("scale");
     let replicas = deploy.take("replicas").or(scale)?;
     if run != Run::Always {
-        replicas.differs("what ends by itself runs as one pod");
+        replicas.differs("ignored; a service that runs to completion gets one pod");
     }
     replicas.int().filter(|replicas| *replicas != 1)
 }
 
-/// Takes `network_mode: host`; other modes are left to be told.
+/// Consumes `network_mode: host`. Other modes are left for [`finish`] to warn about.
 fn network_is_hosts(service: &mut Fields<'_>) -> bool {
     let is_hosts = service.peek("network_mode").and_then(Value::as_str) == Some("host");
     if is_hosts {
@@ -177,7 +189,7 @@ fn network_is_hosts(service: &mut Fields<'_>) -> bool {
     is_hosts
 }
 
-/// The fields of a pod that are not about one container.
+/// The pod-level fields of the pod spec.
 fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
     let mut pod = Build::default();
     let text = |item: Option<Item<'_>>| item.and_then(|item| item.text());
@@ -185,7 +197,7 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
         pod.set("hostNetwork", true)
             .set("dnsPolicy", "ClusterFirstWithHostNet");
     }
-    // A service `db` would give all others a `DB_PORT` of `tcp://…`.
+    // With service links, a service `db` would set `DB_PORT=tcp://…` in every other container.
     pod.set("enableServiceLinks", false);
     pod.set("runtimeClassName", text(service.take("runtime")));
     pod.set("hostname", text(service.take("hostname")));
@@ -222,7 +234,7 @@ fn pod(service: &mut Fields<'_>, is_on_host: bool) -> Build {
     pod
 }
 
-/// Further lines of `/etc/hosts`: `NAME:IP` or `NAME=IP`, or a mapping.
+/// Converts `extra_hosts` to `hostAliases`. Accepts a list of `NAME:IP` or `NAME=IP`, or a mapping.
 fn hosts(service: &mut Fields<'_>) -> Vec<Value> {
     let Some(item) = service.take("extra_hosts") else {
         return Vec::new();
@@ -243,19 +255,19 @@ fn hosts(service: &mut Fields<'_>) -> Vec<Value> {
         let (name, ip) = line.split_once(['=', ':']).unwrap_or((&line, ""));
         match ip.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
             Ok(ip) => hosts.push(json!({"ip": ip.to_string(), "hostnames": [name]})),
-            Err(_) => item.differs(format!("{line}: only a fixed address can be carried over")),
+            Err(_) => item.differs(format!("{line}: only a fixed IP address is supported")),
         }
     }
     hosts
 }
 
-/// Labels of containers are annotations: their values may be anything.
+/// Converts container labels and annotations to pod annotations, because Kubernetes restricts label values.
 fn annotations(service: &mut Fields<'_>) -> Map<String, Value> {
     let mut annotations = Map::new();
     for field in ["labels", "annotations"] {
         for (name, item) in service.take_fields(field).into_items() {
             if name.starts_with("traefik.") {
-                item.differs("nobody reads this label here; write an Ingress");
+                item.differs("Traefik labels have no effect; create an Ingress instead");
             }
             annotations.insert(name, item.text().unwrap_or_default().into());
         }
@@ -263,14 +275,15 @@ fn annotations(service: &mut Fields<'_>) -> Map<String, Value> {
     annotations
 }
 
-/// A Pod that ends by itself.
+/// Builds a Pod that runs to completion.
 fn single(name: &str, restart: &str, mut meta: Build, mut pod: Build) -> Value {
     meta.set("name", name);
     pod.set("restartPolicy", restart);
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": Value::from(meta), "spec": Value::from(pod)})
 }
 
-/// A Deployment. Pods that share a port of a node or a folder must not run beside their successors.
+/// Builds a Deployment. `is_alone` selects the `Recreate` strategy: a pod that uses a host port or host directory must
+/// not overlap with its replacement.
 fn deployment(name: &str, replicas: Option<i64>, is_alone: bool, meta: Build, pod: Build) -> Value {
     let mut spec = Build::default();
     spec.set("replicas", replicas);

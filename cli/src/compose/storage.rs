@@ -1,7 +1,6 @@
-//! `volumes`, `tmpfs`, `configs` and `secrets` → the volumes of a pod and where they are mounted.
+//! Converts a service's `volumes`, `tmpfs`, `configs` and `secrets` to pod volumes and mounts.
 //!
-//! What the container only reads travels with the manifests, in a ConfigMap or a Secret. What it
-//! writes lies in a folder of a node.
+//! Small read-only content is copied into a ConfigMap or Secret. Writable data is stored in a directory on the node.
 
 use std::path::Path;
 
@@ -16,7 +15,7 @@ use super::item::{Fields, Item};
 use super::words;
 use crate::json;
 
-/// The folder of a node that holds the named volumes.
+/// The directory on a node that holds the named volumes.
 pub(super) const VOLUMES: &str = "/var/lib/skiff-volumes";
 
 /// The volumes of one pod.
@@ -26,11 +25,11 @@ pub(super) struct Storage {
     pub volumes: Vec<Value>,
     /// `volumeMounts` of the container.
     pub mounts: Vec<Value>,
-    /// Whether the pod writes to a folder of a node: it finds it again only there.
+    /// Whether the pod uses a directory on its host and is therefore tied to one node.
     pub is_on_node: bool,
 }
 
-/// One mount as the file has it.
+/// One parsed entry of a service's `volumes`.
 struct Mount<'r> {
     item: Item<'r>,
     source: Source,
@@ -39,18 +38,18 @@ struct Mount<'r> {
 }
 
 enum Source {
-    /// A volume that the file defines.
+    /// A named volume that the Compose file defines.
     Named(String),
-    /// A path of this machine, or of the node.
+    /// A path on this machine or on the node.
     Path(String),
-    /// A volume that only this container has.
+    /// An anonymous volume, private to this container.
     Anonymous,
-    /// Memory, perhaps with a limit.
+    /// A tmpfs, with an optional size limit.
     Memory(Option<String>),
 }
 
 impl Storage {
-    /// Takes everything that a service mounts.
+    /// Consumes all fields of a service that define mounts.
     pub(super) fn take(
         name: &str,
         service: &mut Fields<'_>,
@@ -106,7 +105,7 @@ impl Storage {
             Source::Memory(size) => self.memory(target, size.clone()),
             Source::Anonymous => {
                 item.differs(
-                    "lives as long as the pod, and starts empty: the image's files are not in it",
+                    "an anonymous volume is deleted with its pod and starts empty, without the image's files",
                 );
                 self.add(target, json!({"emptyDir": {}}), target, None);
             }
@@ -122,8 +121,8 @@ impl Storage {
         }
     }
 
-    /// Mounts a file or a folder of the project: as a copy if it is small and only read, else from the
-    /// node, where it must be at the same path.
+    /// Mounts a file or directory of the project. A small file or small read-only directory is copied into a ConfigMap.
+    /// Anything else is a host path and must be at the same path on the node.
     fn own_path(
         &mut self,
         service: &str,
@@ -147,7 +146,7 @@ impl Storage {
         };
         if let Some(files) = files {
             if !is_read_only {
-                item.differs("the container gets a copy that it cannot change");
+                item.differs("the container gets a read-only copy");
             }
             let object = words::name(&format!("{service}-{name}"));
             let (object, source) = contents.copy(&object, &files);
@@ -155,7 +154,7 @@ impl Storage {
             return self.add(&object, source, target, key.filter(|_| !is_folder));
         }
         let place = content::tidy(&context.folder.join(at_home(path)));
-        item.differs(format!("is {place} of the node on which the pod runs"));
+        item.differs(format!("mounted from {place} on the pod's node"));
         if is_folder {
             return self.folder(&name, &place, target, *is_read_only);
         }
@@ -164,7 +163,7 @@ impl Storage {
         self.is_on_node = true;
     }
 
-    /// Mounts a folder of a node, which is made if it is not there, as Docker does.
+    /// Mounts a directory of the node. As in Docker, it is created if it does not exist.
     fn folder(&mut self, hint: &str, path: &str, target: &str, is_read_only: bool) {
         let source = json!({"hostPath": {"path": path, "type": "DirectoryOrCreate"}});
         self.add_read_only(hint, source, target, is_read_only);
@@ -189,7 +188,7 @@ impl Storage {
         }
     }
 
-    /// Adds a volume, named after the hint, and its mount.
+    /// Adds a volume with a unique name derived from `hint`, and its mount.
     fn add(&mut self, hint: &str, source: Value, target: &str, key: Option<&str>) {
         let name = words::name(if hint.is_empty() { target } else { hint });
         let is_taken = |name: &str| self.volumes.iter().any(|v| json::text(v, "/name") == name);
@@ -209,7 +208,7 @@ impl Storage {
     }
 }
 
-/// Reads one entry of `volumes`.
+/// Parses one entry of `volumes`.
 fn read(item: Item<'_>) -> Option<Mount<'_>> {
     if item.value.is_object() {
         return read_long(item);
@@ -231,7 +230,7 @@ fn read(item: Item<'_>) -> Option<Mount<'_>> {
         ));
         return None;
     }
-    // The others are about SELinux, or about Docker on a Mac.
+    // The other options concern SELinux or Docker on macOS and are ignored.
     let is_read_only = options.split(',').any(|option| option == "ro");
     let target = target.to_owned();
     Some(Mount {
@@ -258,7 +257,7 @@ fn read_long(item: Item<'_>) -> Option<Mount<'_>> {
         (Some("volume") | None, Some(name)) => Source::Named(name),
         (Some("volume") | None, None) => Source::Anonymous,
         (Some(kind), _) => {
-            fields.wrong(format!("a volume of type {kind} has no counterpart"));
+            fields.wrong(format!("volume type {kind} is not supported"));
             return None;
         }
     };

@@ -109,9 +109,9 @@ fn a_project_becomes_manifests_that_people_can_read() {
     assert_data_eq!(
         remarks.join("\n"),
         str![[r#"
-services.web.depends_on.db: manifests have no order: this service is started again until the other is there; `skiff compose up` waits
-services.web.depends_on.migrate: manifests have no order: this service is started again until the other is there; `skiff compose up` waits
-volumes.data: is the folder /var/lib/skiff-volumes/default/shop_data of the node on which the pod runs; it starts empty and belongs to root
+services.web.depends_on.db: manifests have no start order, so this service may restart until its dependency is up; `skiff compose up` waits instead
+services.web.depends_on.migrate: manifests have no start order, so this service may restart until its dependency is up; `skiff compose up` waits instead
+volumes.data: stored in /var/lib/skiff-volumes/default/shop_data on the pod's node; the directory starts empty and is owned by root
 "#]]
     );
 }
@@ -276,91 +276,88 @@ fn what_is_not_carried_over_is_told() {
     let cases = [
         (
             "ulimits: {nofile: 1}",
-            "services.web.ulimits: the limits of the node's Docker Engine hold",
+            "services.web.ulimits: not supported; the limits of the node's Docker daemon apply",
         ),
         (
             "oom_score_adj: 5",
-            "services.web.oom_score_adj: has no counterpart, left out",
+            "services.web.oom_score_adj: not supported; ignored",
         ),
         ("x-own: 5, tty: false, links: []", ""),
         (
             "deploy: {update_config: {order: start-first}}",
-            "services.web.deploy.update_config: has no counterpart, left out",
+            "services.web.deploy.update_config: not supported; ignored",
         ),
         (
             "deploy: {resources: {limits: {pids: 5}}}",
-            "services.web.deploy.resources.limits.pids: has no counterpart, left out",
+            "services.web.deploy.resources.limits.pids: not supported; ignored",
         ),
         (
             "networks: {default: {ipv4_address: 10.0.0.9}}",
-            "services.web.networks.default.ipv4_address: has no counterpart, left out",
+            "services.web.networks.default.ipv4_address: not supported; ignored",
         ),
         (
             "user: node",
-            "services.web.user: only numbers can be carried over; write the user's number, \
-            or the image's own user runs",
+            "services.web.user: only numeric IDs are supported; specify the UID, or the image's default user is used",
         ),
         (
             "ports: ['80']",
-            "services.web.ports: Docker would choose a port of the machine; name one, or \
-            it is reached inside the cluster only",
+            "services.web.ports: Docker would choose a random host port; specify one, or the port is \
+                 reachable only inside the cluster",
         ),
         (
             "network_mode: 'service:db'",
-            "services.web.network_mode: only host has a counterpart",
+            "services.web.network_mode: only host is supported",
         ),
         (
             "volumes: [/data]",
-            "services.web.volumes: lives as long as the pod, and starts empty: the \
-            image's files are not in it",
+            "services.web.volumes: an anonymous volume is deleted with its pod and starts empty, without the image's files",
         ),
         (
             "volumes: ['./src:/src']",
-            "services.web.volumes: is /home/ann/shop/src of the node \
-            on which the pod runs",
+            "services.web.volumes: mounted from /home/ann/shop/src on the pod's node",
         ),
         (
             "environment: {A: $NONE}",
-            "services.web.environment.A: the variable NONE is not set, an empty \
-            text stands in",
+            "services.web.environment.A: the variable NONE is not set; using an empty string",
         ),
         (
             "extra_hosts: ['a:host-gateway']",
-            "services.web.extra_hosts: a:host-gateway: only a fixed \
-            address can be carried over",
+            "services.web.extra_hosts: a:host-gateway: only a fixed IP address is supported",
         ),
         (
             "depends_on: {db: {condition: service_healthy}}",
-            "services.web.depends_on.db: manifests have \
-            no order: this service is started again until the other is there; `skiff compose up` waits",
+            "services.web.depends_on.db: manifests have no start order, so this service may restart until \
+                 its dependency is up; `skiff compose up` waits instead",
         ),
         (
             "image: a, build: ./a",
-            "services.web.build: skiff builds no images: run `docker build -t a \
-            ./a`, then `skiff image load a`",
+            "services.web.build: skiff does not build images: run `docker build -t a ./a`, then `skiff image load a`",
         ),
         (
             "image: , build: {context: a, dockerfile: D}",
-            "services.web.build: skiff builds no images: \
-            run `docker build -t shop-web -f D a`, then `skiff image load shop-web`",
+            "services.web.build: skiff does not build images: run `docker build -t shop-web -f D a`, then \
+                 `skiff image load shop-web`",
         ),
-        ("image: ", "! services.web: an image must be named"),
+        ("image: ", "! services.web: an image is required"),
         (
             "depends_on: [nobody]",
-            "! services.web: depends on nobody, which is not there or needs --profile",
+            "! services.web: depends on nobody, which is not defined or needs --profile",
         ),
         (
             "container_name: db",
-            "services.web: the name db leads to db only",
+            "services.web: the name db resolves only to db",
         ),
-        ("depends_on: [web]", "! services: web wait for each other"),
+        (
+            "depends_on: [web]",
+            "! services: dependency cycle among web",
+        ),
         (
             "volumes: ['none:/data']",
-            "! services.web.volumes: the file defines no volume \"none\"",
+            "! services.web.volumes: volume \"none\" is not defined",
         ),
         (
             "secrets: [none]",
-            "! services.web.secrets: the file does not define \"none\"",
+            "! services.web.secrets: \"none\" is not defined",
         ),
         (
             "ports: ['80:http']",
@@ -374,8 +371,7 @@ fn what_is_not_carried_over_is_told() {
         ),
         (
             "restart: sometimes",
-            "! services.web.restart: \"sometimes\" is not one of always, \
-            unless-stopped, on-failure and no",
+            "! services.web.restart: \"sometimes\" is not one of always, unless-stopped, on-failure or no",
         ),
         (
             "environment: {A: '${B:?say B}'}",
@@ -462,15 +458,15 @@ fn files_lead_to_each_other() {
     let circles = [
         (
             "include: compose.yaml",
-            "error: compose.yaml: include or extends lead on and on",
+            "error: compose.yaml: include or extends is cyclic or nested too deeply",
         ),
         (
             "services: {a: {extends: b}, b: {extends: a}}",
-            "error: compose.yaml: services.b.extends: leads on and on",
+            "error: compose.yaml: services.b.extends: cyclic or nested too deeply",
         ),
         (
             "services: {a: {extends: b}}",
-            "error: compose.yaml: there is no service \"b\" to extend",
+            "error: compose.yaml: cannot extend service \"b\": it is not defined",
         ),
     ];
     for (text, expected) in circles {

@@ -1,5 +1,5 @@
-//! `skiff compose up`: applies what a Compose file becomes, in the order of `depends_on`, and waits
-//! until all of it is ready.
+//! `skiff compose up`: converts a Compose file, applies the objects in `depends_on` order and waits until they are
+//! ready.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ use crate::input::Manifest;
 use crate::rollout::LOOK_INTERVAL;
 use crate::{apply, delete, json, merge, print, resource};
 
-/// The label of a node's name.
+/// The node label that holds the node's hostname.
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// Runs the verb.
+/// Runs `skiff compose up`.
 pub(super) async fn run(
     cluster: &Cluster,
     project: &Project,
@@ -40,7 +40,7 @@ pub(super) async fn run(
     };
     if let Some(node) = &chosen {
         print::note(&format!(
-            "The volumes are on node {node}; --node chooses another one."
+            "Volumes are stored on node {node}; use --node to choose another."
         ));
     }
     purpose.node = purpose.node.or(chosen.as_deref());
@@ -83,7 +83,7 @@ fn left(deadline: Instant) -> Duration {
     deadline.saturating_duration_since(Instant::now())
 }
 
-/// The node where the project's files are already, or else the first that takes pods.
+/// The node that the project's workloads are already pinned to, or else the first ready, schedulable node.
 async fn choose_node(cluster: &Cluster, project: &Project) -> Result<String, CliError> {
     let ours = ListOptions::labels(format!("{LABEL}={}", project.name));
     let scope = Some(cluster.namespace.as_str());
@@ -108,7 +108,7 @@ async fn choose_node(cluster: &Cluster, project: &Project) -> Result<String, Cli
             && !json::flag(node, "/spec/unschedulable")
     };
     let node = nodes.items.iter().find(takes_pods).ok_or_else(|| {
-        CliError::Usage("no node is ready to take pods; see `skiff get nodes`".into())
+        CliError::Usage("no node is ready and schedulable; see `skiff get nodes`".into())
     })?;
     let hostname = node
         .pointer("/metadata/labels")
@@ -117,9 +117,10 @@ async fn choose_node(cluster: &Cluster, project: &Project) -> Result<String, Cli
     Ok(hostname.unwrap_or(json::name(node)).to_owned())
 }
 
-/// Makes sure that an object of the project can be applied: nobody else's stands there, and no pod that
-/// has ended or was made from other settings, since those of a pod cannot be changed. A service that ran
-/// without an end and has one now, or the other way round, does not run twice.
+/// Prepares for applying one object. Fails if the existing object belongs to something other than this project.
+///
+/// Deletes an existing Pod that has finished or whose settings changed, because pod specs are immutable. Also deletes
+/// the old workload if the service changed between Pod and Deployment, so that it does not run twice.
 async fn make_way(
     cluster: &Cluster,
     project: &Project,
@@ -144,8 +145,7 @@ async fn make_way(
     if owner(&object) != Some(&project.name) {
         let name = resource::display(key.kind, &key.name);
         return Err(CliError::Usage(format!(
-            "{name} is there already, and not made from project {}; delete it, or choose another \
-             namespace with --namespace",
+            "{name} already exists and does not belong to project {}; delete it, or choose another namespace with --namespace",
             project.name
         )));
     }
@@ -158,7 +158,7 @@ async fn make_way(
     Ok(())
 }
 
-/// The project that an object was made from.
+/// The name of the project that created an object.
 fn owner(object: &Value) -> Option<&str> {
     let labels = object.pointer("/metadata/labels")?;
     labels.get(LABEL)?.as_str()
@@ -172,7 +172,7 @@ async fn remove(cluster: &Cluster, key: &Key, object: &Value) -> Result<(), CliE
     delete::until_gone(cluster, key, uid, None).await
 }
 
-/// Waits until a service is as far as another one needs it.
+/// Waits until the dependency `step` reaches the state `until`.
 async fn wait_for(
     cluster: &Cluster,
     step: &Step,
@@ -185,7 +185,7 @@ async fn wait_for(
         .map(|manifest| manifest.key.clone())
         .collect();
     match until {
-        // What has a check may run long before it is ready.
+        // A service with a health check may start long before it is ready, so do not wait for readiness.
         Until::Started if step.unit.has_check => Ok(()),
         Until::Started | Until::Ready => apply::follow(cluster, &keys, left(deadline)).await,
         Until::Done => match keys.iter().find(|key| key.kind == Kind::Pod) {
@@ -195,7 +195,7 @@ async fn wait_for(
     }
 }
 
-/// Waits until a pod has ended well.
+/// Waits until a pod has succeeded.
 async fn until_done(cluster: &Cluster, pod: &Key, deadline: Instant) -> Result<(), CliError> {
     let mut progress = print::Progress::default();
     loop {
@@ -207,17 +207,17 @@ async fn until_done(cluster: &Cluster, pod: &Key, deadline: Instant) -> Result<(
                 return Err(CliError::Failed(message));
             }
             _ if Instant::now() >= deadline => {
-                let message = format!("{} has not ended in time", pod.name);
+                let message = format!("timed out waiting for {} to complete", pod.name);
                 let code = EXIT_TIMEOUT;
                 return Err(CliError::Timeout { message, code });
             }
-            _ => progress.show(&format!("Waiting for {} to end...", pod.name)),
+            _ => progress.show(&format!("Waiting for {} to complete...", pod.name)),
         }
         sleep(LOOK_INTERVAL).await;
     }
 }
 
-/// Says where the published ports of a service are.
+/// Prints the addresses of a service's published ports.
 async fn tell_address(cluster: &Cluster, step: &Step) -> Result<(), CliError> {
     let pointers = [
         "/spec/template/spec/containers/0/ports",

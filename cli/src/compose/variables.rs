@@ -1,4 +1,5 @@
-//! Variables in a Compose file: `$NAME`, `${NAME:-default}` and their kin. Reads no environment.
+//! Variable interpolation in Compose files (`$NAME`, `${NAME:-default}` and so on) and parsing of `.env` files. Never
+//! reads the process environment.
 
 use std::collections::BTreeMap;
 
@@ -6,20 +7,19 @@ use serde_json::Value;
 
 use super::remark::{Remarks, Spot};
 
-/// The variables that a file can name.
+/// The variables available for interpolation, by name.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// How deep defaults may stand in defaults, `${A:-${B:-…}}`: more than people write, less than the
-/// stack holds.
+/// Maximum nesting of defaults, as in `${A:-${B:-…}}`. Prevents a stack overflow.
 const DEPTH_MAX: usize = 32;
 
-/// Fills in the variables of all texts in a value; keys are left alone.
+/// Interpolates variables in all strings of a value, but not in keys.
 pub(super) fn fill_all(value: &mut Value, spot: &Spot, variables: &Variables, remarks: &Remarks) {
     match value {
         Value::String(text) => match fill(text, variables) {
             Ok(filled) => {
                 for name in &filled.unset {
-                    let remark = format!("the variable {name} is not set, an empty text stands in");
+                    let remark = format!("the variable {name} is not set; using an empty string");
                     remarks.differs(spot, remark);
                 }
                 *text = filled.text;
@@ -40,19 +40,19 @@ pub(super) fn fill_all(value: &mut Value, spot: &Spot, variables: &Variables, re
     }
 }
 
-/// A text with its variables filled in.
+/// The result of interpolating a string.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Filled {
-    /// The text.
+    /// The interpolated string.
     pub text: String,
     /// Variables that are not set and have no default.
     pub unset: Vec<String>,
 }
 
-/// Fills in the variables of a text.
+/// Interpolates the variables in a string.
 ///
 /// # Errors
-/// What is wrong: a `$` that begins no variable, or a variable that must be set and is not.
+/// A message if the syntax after a `$` is invalid or a required variable is not set.
 pub(super) fn fill(text: &str, variables: &Variables) -> Result<Filled, String> {
     let mut filled = Filled::default();
     fill_into(text, variables, DEPTH_MAX, &mut filled)?;
@@ -73,17 +73,17 @@ fn fill_into(
             rest = after;
         } else if let Some(inner) = after.strip_prefix('{') {
             let (inner, after) = split_at_brace(inner)
-                .ok_or_else(|| format!("{text:?}: a variable's }} is missing"))?;
+                .ok_or_else(|| format!("{text:?}: missing }} after a variable"))?;
             let depth = depth
                 .checked_sub(1)
-                .ok_or("defaults stand too deep in defaults")?;
+                .ok_or("variable defaults are nested too deeply")?;
             fill_braced(inner, variables, depth, out)?;
             rest = after;
         } else {
             let (name, after) = split_name(after);
             if name.is_empty() {
                 return Err(format!(
-                    "{text:?}: no variable follows a $; write $$ for the sign itself"
+                    "{text:?}: expected a variable name after $; write $$ for a literal $"
                 ));
             }
             push(name, variables, out);
@@ -101,7 +101,7 @@ fn push(name: &str, variables: &Variables, out: &mut Filled) {
     }
 }
 
-/// Fills in what stands between braces: a name, and perhaps what to do without a value.
+/// Interpolates the inside of `${…}`: a name, optionally followed by an operator such as `:-default`.
 fn fill_braced(
     inner: &str,
     variables: &Variables,
@@ -117,7 +117,7 @@ fn fill_braced(
         push(name, variables, out);
         return Ok(());
     }
-    // With a colon, an empty value is as good as none.
+    // With a colon, an empty variable counts as unset.
     let (counts_empty, rule) = match rule.strip_prefix(':') {
         Some(rule) => (false, rule),
         None => (true, rule),
@@ -148,7 +148,7 @@ fn split_name(text: &str) -> (&str, &str) {
     text.split_at(end)
 }
 
-/// What stands before the brace that closes a variable, and what follows it.
+/// Splits `text` at the `}` that closes the current variable, skipping nested braces.
 fn split_at_brace(text: &str) -> Option<(&str, &str)> {
     let mut open = 0_usize;
     for (at, c) in text.char_indices() {
@@ -162,11 +162,10 @@ fn split_at_brace(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Reads a file of variables: `.env`, or one that `env_file` names. A name without a value is taken
-/// from `variables`, if it is set there.
+/// Parses a `.env` or `env_file` file. A name without a value is taken from `variables`, if it is set there.
 ///
 /// # Errors
-/// The line and what is wrong with it.
+/// A message with the line number and the problem.
 pub(super) fn read_env_file(
     text: &str,
     variables: &Variables,
@@ -188,7 +187,7 @@ pub(super) fn read_env_file(
         };
         let name = name.trim_end();
         if name.is_empty() || name.contains(char::is_whitespace) {
-            return Err(wrong(&format!("{name:?} is not a variable's name")));
+            return Err(wrong(&format!("{name:?} is not a valid variable name")));
         }
         let mut value = value.trim_start().to_owned();
         let quote = value.chars().next().filter(|c| matches!(c, '"' | '\''));
@@ -206,7 +205,7 @@ pub(super) fn read_env_file(
     Ok(read)
 }
 
-/// Where the quote is that closes a text which begins with one.
+/// The position of the closing quote in `text`, which starts with `quote`.
 fn closing(text: &str, quote: char) -> Option<usize> {
     let mut escaped = false;
     for (at, c) in text.char_indices().skip(1) {
@@ -250,7 +249,8 @@ fn env_value(text: &str, quote: Option<char>, variables: &Variables) -> Result<S
     fill(&with_lone_signs(&plain), variables).map(|filled| filled.text)
 }
 
-/// In such files a `$` that begins no variable stands for itself: passwords end in one.
+/// Escapes each `$` that does not start a variable. In env files such a `$` is literal, for example at the end of a
+/// password.
 fn with_lone_signs(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -291,9 +291,9 @@ mod tests {
             ("${EMPTY:?}", "the variable EMPTY must be set"),
             (
                 "5$",
-                "\"5$\": no variable follows a $; write $$ for the sign itself",
+                "\"5$\": expected a variable name after $; write $$ for a literal $",
             ),
-            ("${TAG", "\"${TAG\": a variable's } is missing"),
+            ("${TAG", "\"${TAG\": missing } after a variable"),
             ("${TAG!a}", "\"${TAG!a}\" is not a variable"),
             ("${}", "\"${}\" is not a variable"),
         ];
@@ -342,7 +342,7 @@ H=pa$5$
 
         for (text, expected) in [
             ("\nA='x", "line 2: a quote is not closed"),
-            ("A B=x", "line 1: \"A B\" is not a variable's name"),
+            ("A B=x", "line 1: \"A B\" is not a valid variable name"),
         ] {
             assert_eq!(read_env_file(text, &variables()).unwrap_err(), expected);
         }

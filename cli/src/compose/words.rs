@@ -1,7 +1,6 @@
-//! The small languages inside of Compose's texts: commands, amounts of memory, names.
+//! Parses and escapes strings in Compose files: commands, memory sizes and names.
 
-/// Cuts a command into words as a shell does, without running anything; `None` if a quote is not
-/// closed.
+/// Splits a command into words as a shell does, without any expansion. `None` if a quote is not closed.
 pub(super) fn split(text: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -30,7 +29,7 @@ pub(super) fn split(text: &str) -> Option<Vec<String>> {
     quote.is_none().then_some(words)
 }
 
-/// An amount of memory: `512m`, `1.5gb`, `1048576`. Units are powers of 1024.
+/// Parses a memory size such as `512m`, `1.5gb` or `1048576`. Units are powers of 1024.
 pub(super) fn bytes(text: &str) -> Option<i64> {
     let text = text.to_ascii_lowercase();
     let end = text
@@ -48,10 +47,10 @@ pub(super) fn bytes(text: &str) -> Option<i64> {
     skiff_api::quantity::units(&format!("{number}{suffix}")).ok()
 }
 
-/// The longest name that a container, a service or a volume may have.
+/// Maximum length of a container, Service or volume name.
 const NAME_MAX: usize = 63;
 
-/// A name as Kubernetes allows it: small letters, digits, and dashes between them.
+/// Converts `text` to a valid Kubernetes name: lowercase letters, digits and inner dashes.
 pub(super) fn name(text: &str) -> String {
     let allowed = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     let mut name: String = text.to_ascii_lowercase().chars().map(allowed).collect();
@@ -64,8 +63,7 @@ pub(super) fn name(text: &str) -> String {
     }
 }
 
-/// A text that Kubernetes hands on as it is: `$(NAME)` in commands and variables would otherwise be
-/// replaced.
+/// Escapes `$` so that Kubernetes does not expand `$(NAME)` in a command or environment variable.
 pub(super) fn literal(text: String) -> String {
     if text.contains("$(") || text.contains("$$") {
         text.replace('$', "$$")

@@ -1,4 +1,4 @@
-//! `describe persistentvolumeclaim`.
+//! `skiff describe` for PersistentVolumeClaims.
 
 use serde_json::Value;
 use skiff_api::Kind;

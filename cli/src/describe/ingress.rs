@@ -1,4 +1,4 @@
-//! `describe ingress` and `ingressclass`: which requests go where.
+//! `skiff describe` for Ingresses and IngressClasses.
 
 use serde_json::Value;
 use skiff_api::Kind;
@@ -11,13 +11,13 @@ use crate::error::CliError;
 use crate::json;
 use skiff_api::jsonpath::shown;
 
-/// What an ingress's backends lead to.
+/// The Services and EndpointSlices needed to resolve an Ingress's backends.
 pub(super) struct Behind {
     services: Vec<Value>,
     slices: Vec<Value>,
 }
 
-/// The services of an ingress's namespace, and who serves them.
+/// Fetches the Services and EndpointSlices in an Ingress's namespace.
 pub(super) async fn behind(cluster: &Cluster, ingress: &Value) -> Result<Behind, CliError> {
     let namespace = json::namespace(ingress);
     let all = ListOptions::default();
@@ -30,7 +30,7 @@ pub(super) async fn behind(cluster: &Cluster, ingress: &Value) -> Result<Behind,
     })
 }
 
-/// An ingress.
+/// Describes an Ingress.
 pub(super) fn ingress(object: &Value, behind: &Behind, sheet: &mut Sheet) {
     sheet.field(0, "Name", json::name(object));
     sheet.map("Labels", object, "/metadata/labels", "=");
@@ -69,7 +69,7 @@ pub(super) fn ingress(object: &Value, behind: &Behind, sheet: &mut Sheet) {
     sheet.map("Annotations", object, "/metadata/annotations", ": ");
 }
 
-/// `cart:80 (10.42.0.7:8080)`.
+/// Formats a backend and its endpoints, as in `cart:80 (10.42.0.7:8080)`.
 fn backend(backend: &Value, behind: &Behind) -> String {
     let name = json::text(backend, "/service/name");
     let port = match json::text(backend, "/service/port/name") {
@@ -92,7 +92,7 @@ fn backend(backend: &Value, behind: &Behind) -> String {
     format!("{name}:{port} ({served})")
 }
 
-/// A class of ingresses.
+/// Describes an IngressClass.
 pub(super) fn class(object: &Value, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.field(0, "Controller", json::text(object, "/spec/controller"));

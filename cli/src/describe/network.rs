@@ -1,4 +1,4 @@
-//! `describe service`, `endpoints`, `endpointslice`: how something is reached, and who serves it.
+//! `skiff describe` for Services, Endpoints and EndpointSlices.
 
 use serde_json::Value;
 use skiff_api::Kind;
@@ -10,13 +10,13 @@ use crate::error::CliError;
 use crate::json;
 use skiff_api::jsonpath::shown;
 
-/// The label that names a slice's service.
+/// The label that links an EndpointSlice to its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
-/// Places named in one line; of the others only the number is told.
+/// Maximum number of endpoints listed on one line; the rest are only counted.
 const NAMED_MAX: usize = 3;
 
-/// The slices of a service, or of all services of a namespace.
+/// The EndpointSlices of a Service, or of all Services in a namespace.
 pub(super) async fn slices(
     cluster: &Cluster,
     namespace: &str,
@@ -33,7 +33,7 @@ pub(super) async fn slices(
     Ok(found.await?.items)
 }
 
-/// Who serves the port of that name of a service now.
+/// Formats the ready endpoints of the Service port named `port`.
 pub(super) fn backends(slices: &[Value], service: &str, port: &str) -> String {
     let mut all = Vec::new();
     let of = |slice: &&Value| {
@@ -68,7 +68,7 @@ pub(super) fn backends(slices: &[Value], service: &str, port: &str) -> String {
     }
 }
 
-/// A service and who serves it.
+/// Describes a Service and its endpoints.
 pub(super) fn service(object: &Value, slices: &[Value], sheet: &mut Sheet) {
     let text = |field: &str| json::text(object, &format!("/spec/{field}"));
     let joined = |field: &str| {
@@ -106,7 +106,7 @@ pub(super) fn service(object: &Value, slices: &[Value], sheet: &mut Sheet) {
     sheet.field_opt(0, "Internal Traffic Policy", text("internalTrafficPolicy"));
 }
 
-/// The addresses and names in `status.loadBalancer`.
+/// The IP addresses and hostnames in `status.loadBalancer`.
 pub(super) fn balancer(object: &Value) -> String {
     let all = json::items(object, "/status/loadBalancer/ingress");
     let all = all.iter().map(|one| match json::text(one, "/ip") {
@@ -116,7 +116,7 @@ pub(super) fn balancer(object: &Value) -> String {
     all.collect::<Vec<_>>().join(", ")
 }
 
-/// The mirror of a service's endpoints.
+/// Describes an Endpoints object.
 pub(super) fn endpoints(object: &Value, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.heading(0, "Subsets");
@@ -133,7 +133,7 @@ pub(super) fn endpoints(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-/// A part of a service's endpoints.
+/// Describes an EndpointSlice.
 pub(super) fn slice(object: &Value, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.field(0, "AddressType", json::text(object, "/addressType"));

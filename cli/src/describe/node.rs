@@ -1,4 +1,4 @@
-//! `describe node`: with its pods and how much of it they ask for.
+//! `skiff describe` for nodes, including their pods and allocated resources.
 
 use serde_json::Value;
 use skiff_api::{Kind, quantity};
@@ -10,7 +10,7 @@ use crate::error::CliError;
 use crate::{age, json};
 use skiff_api::jsonpath::shown;
 
-/// The pods on a node that have not ended.
+/// The non-terminated pods on a node.
 pub(super) async fn pods(cluster: &Cluster, node: &Value) -> Result<Vec<Value>, CliError> {
     let name = json::name(node);
     let selector = format!("spec.nodeName={name},status.phase!=Succeeded,status.phase!=Failed");
@@ -74,7 +74,7 @@ pub(super) fn describe(node: &Value, pods: &[Value], sheet: &mut Sheet) {
     allocation(node, pods, sheet);
 }
 
-/// What a pod's containers ask for, in milli-CPU and bytes.
+/// The total `requests` or `limits` (selected by `what`) of a pod's containers, as millicores and bytes.
 fn asked(pod: &Value, what: &str) -> (i64, i64) {
     let sum = |resource: &str, parse: fn(&str) -> Option<i64>| -> i64 {
         let containers = json::items(pod, "/spec/containers").iter();

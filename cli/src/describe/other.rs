@@ -1,4 +1,4 @@
-//! `describe` for kinds without a form of their own: metadata, then the fields as YAML.
+//! `skiff describe` for Secrets, and the fallback for other kinds: metadata, then the fields as YAML.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -8,7 +8,7 @@ use skiff_api::manifest::to_yaml;
 use super::sheet::Sheet;
 use crate::json;
 
-/// Fields that the metadata part has shown already, or that say what everybody knows.
+/// Top-level fields that are skipped because they are obvious or were already printed.
 const SHOWN: [&str; 3] = ["apiVersion", "kind", "metadata"];
 
 pub(super) fn describe(object: &Value, sheet: &mut Sheet) {
@@ -29,7 +29,7 @@ pub(super) fn describe(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-/// A secret: how long its values are, and no more.
+/// Describes a Secret. Prints only the size of each value, never the value.
 pub(super) fn secret(object: &Value, sheet: &mut Sheet) {
     sheet.metadata(object);
     sheet.field(0, "Type", json::text(object, "/type"));
@@ -42,7 +42,7 @@ pub(super) fn secret(object: &Value, sheet: &mut Sheet) {
     }
 }
 
-/// `firstTimestamp` → `FirstTimestamp`.
+/// Capitalizes a field name: `firstTimestamp` becomes `FirstTimestamp`.
 fn title(name: &str) -> String {
     let mut chars = name.chars();
     chars.next().map_or_else(String::new, |first| {

@@ -1,4 +1,4 @@
-//! `describe pod`.
+//! `skiff describe` for pods.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use super::sheet::Sheet;
 use super::template;
 use crate::json;
 
-/// Seconds that a toleration lasts, or its effect for ever.
+/// Formats a toleration, as in `key=value:NoExecute for 300s`.
 fn toleration(item: &Value) -> String {
     let at = |pointer: &str| json::text(item, pointer);
     let (key, value, effect) = (at("/key"), at("/value"), at("/effect"));

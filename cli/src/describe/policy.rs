@@ -1,4 +1,4 @@
-//! `describe networkpolicy`: which connections are allowed, in words.
+//! `skiff describe` for NetworkPolicies.
 
 use serde_json::Value;
 use skiff_api::LabelSelector;
@@ -7,17 +7,17 @@ use super::sheet::Sheet;
 use crate::json;
 use skiff_api::jsonpath::shown;
 
-/// One direction of a policy.
+/// The field names and labels for one traffic direction of a policy.
 struct Direction {
-    /// As in `policyTypes`.
+    /// The value in `policyTypes`.
     word: &'static str,
-    /// The field with its rules, and its name in sentences.
+    /// The spec field that holds the rules; also used in the output.
     field: &'static str,
-    /// The field with the other side.
+    /// JSON pointer to a rule's peers.
     peers: &'static str,
     peers_title: &'static str,
     ports_title: &'static str,
-    /// What is restricted where no rule is.
+    /// The text printed if the direction has no rules.
     isolated: &'static str,
 }
 
@@ -106,7 +106,7 @@ fn rules(object: &Value, direction: &Direction, sheet: &mut Sheet) {
     }
 }
 
-/// `80/TCP`, `8000-8010/TCP`, `<any>/UDP`.
+/// Formats a port, as in `80/TCP`, `8000-8010/TCP` or `<any>/UDP`.
 fn port(port: &Value) -> String {
     let first = port.pointer("/port").map(shown);
     let first = first.unwrap_or_else(|| "<any>".to_owned());
@@ -134,7 +134,7 @@ fn peer(peer: &Value, sheet: &mut Sheet) {
     }
 }
 
-/// A selector in the form of a query; one that cannot be read is said to be so.
+/// Formats a label selector in query syntax; `<error>` if it is invalid.
 fn selector(value: Option<&Value>) -> String {
     LabelSelector::from_json(value.unwrap_or(&Value::Null))
         .map_or_else(|_| "<error>".to_owned(), |selector| selector.to_string())

@@ -1,4 +1,4 @@
-//! A sheet of names and values in levels, aligned as kubectl aligns them.
+//! Builds the output of `skiff describe`: nested names and values, aligned as kubectl does.
 
 use serde_json::Value;
 use skiff_api::Millis;
@@ -6,10 +6,10 @@ use skiff_api::Millis;
 use crate::table::Table;
 use crate::{events, json};
 
-/// Spaces per level.
+/// Spaces of indentation per level.
 const LEVEL: usize = 2;
 
-/// Lines of `Name:  value`; neighbours on one level stand under each other.
+/// A list of `Name:  value` lines. The values of adjacent fields on the same level are aligned.
 #[derive(Debug, Default)]
 pub(super) struct Sheet {
     lines: Vec<Line>,
@@ -26,20 +26,20 @@ enum Line {
 }
 
 impl Sheet {
-    /// A name and its value; an empty one shows as `<none>`.
+    /// Adds a field. An empty value is shown as `<none>`.
     pub(super) fn field(&mut self, level: usize, name: &str, value: &str) {
         let value = if value.is_empty() { "<none>" } else { value };
         self.list(level, name, vec![value.to_owned()]);
     }
 
-    /// A name and its value, if there is one.
+    /// Adds a field unless its value is empty.
     pub(super) fn field_opt(&mut self, level: usize, name: &str, value: &str) {
         if !value.is_empty() {
             self.field(level, name, value);
         }
     }
 
-    /// A name and its values, one per line.
+    /// Adds a field with several values, one per line.
     pub(super) fn list(&mut self, level: usize, name: &str, mut values: Vec<String>) {
         if values.is_empty() {
             values.push("<none>".to_owned());
@@ -51,19 +51,19 @@ impl Sheet {
         });
     }
 
-    /// A name whose content follows on the next level.
+    /// Adds a heading; its content follows on the next level.
     pub(super) fn heading(&mut self, level: usize, name: &str) {
         let pad = " ".repeat(level * LEVEL);
         self.lines.push(Line::Text(format!("{pad}{name}:")));
     }
 
-    /// A line as it is.
+    /// Adds an indented line of plain text.
     pub(super) fn line(&mut self, level: usize, text: &str) {
         let pad = " ".repeat(level * LEVEL);
         self.lines.push(Line::Text(format!("{pad}{text}")));
     }
 
-    /// A table on a level, its headings underlined.
+    /// Adds an indented table with underlined headings.
     pub(super) fn table(&mut self, level: usize, headings: &[&str], rows: Vec<Vec<String>>) {
         let underlines = headings
             .iter()
@@ -78,7 +78,7 @@ impl Sheet {
             .for_each(|line| self.line(level, line));
     }
 
-    /// Labels, annotations, selectors: `key=value` or `key: value`, one per line.
+    /// Adds a map such as labels or annotations, one entry per line, with `between` separating key and value.
     pub(super) fn map(&mut self, name: &str, object: &Value, pointer: &str, between: &str) {
         let values = json::entries(object, pointer)
             .filter(|(key, _)| *key != crate::merge::LAST_APPLIED)
@@ -87,7 +87,7 @@ impl Sheet {
         self.list(0, name, values);
     }
 
-    /// Name, namespace, labels, annotations.
+    /// Adds an object's name, namespace, labels and annotations.
     pub(super) fn metadata(&mut self, object: &Value) {
         self.field(0, "Name", json::name(object));
         self.field_opt(0, "Namespace", json::namespace(object));
@@ -95,7 +95,7 @@ impl Sheet {
         self.map("Annotations", object, "/metadata/annotations", ": ");
     }
 
-    /// The conditions of a status, with the given columns: heading and field.
+    /// Adds a table of an object's conditions. Each column is a pair of heading and field name.
     pub(super) fn conditions(&mut self, object: &Value, columns: &[(&str, &str)]) {
         let conditions = json::items(object, "/status/conditions");
         if conditions.is_empty() {
@@ -110,7 +110,7 @@ impl Sheet {
         self.table(1, &headings, conditions.iter().map(row).collect());
     }
 
-    /// The events about the object.
+    /// Adds a table of the object's events.
     pub(super) fn events(&mut self, found: &[Value], now: Millis) {
         if found.is_empty() {
             self.field(0, "Events", "");
@@ -136,7 +136,7 @@ impl Sheet {
         self.table(1, &headings, found.iter().map(row).collect());
     }
 
-    /// The text. Within a run of fields, those of one level stand under each other.
+    /// Renders the output. Within consecutive fields, values on the same level are aligned.
     pub(super) fn text(&self) -> String {
         let mut text = String::new();
         for run in self

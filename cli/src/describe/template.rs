@@ -1,4 +1,4 @@
-//! The parts that a pod and a pod template share: containers and volumes.
+//! Describes the parts common to pods and pod templates: containers and volumes.
 
 use serde_json::Value;
 
@@ -6,7 +6,7 @@ use super::sheet::Sheet;
 use crate::json;
 use skiff_api::jsonpath::shown;
 
-/// The containers of a pod spec, with their states if the pod has any.
+/// Describes the containers of a pod spec, with their states if `statuses` has any.
 pub(super) fn containers(spec: &Value, statuses: &Value, level: usize, sheet: &mut Sheet) {
     let lists = [
         (
@@ -151,7 +151,7 @@ fn state(name: &str, state: Option<&Value>, level: usize, sheet: &mut Sheet) {
     sheet.field_opt(level + 1, "Finished", json::text(detail, "/finishedAt"));
 }
 
-/// `http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3`.
+/// Formats a probe, as in `http-get http://:8080/healthz delay=0s timeout=1s period=10s #success=1 #failure=3`.
 fn probe(probe: &Value) -> String {
     let port = |pointer: &str| probe.pointer(pointer).map(shown).unwrap_or_default();
     let what = if let Some(http) = probe.get("httpGet") {
@@ -230,7 +230,7 @@ fn variable_value(variable: &Value) -> String {
     at("/value").to_owned()
 }
 
-/// The volumes of a pod spec: name, type, and what it is made of.
+/// Describes the volumes of a pod spec: name, type and source fields.
 pub(super) fn volumes(spec: &Value, level: usize, sheet: &mut Sheet) {
     let volumes = json::items(spec, "/volumes");
     if volumes.is_empty() {

@@ -1,4 +1,4 @@
-//! `describe` of Deployments, ReplicaSets and CronJobs.
+//! `skiff describe` for Deployments, ReplicaSets and CronJobs.
 
 use serde_json::Value;
 use skiff_api::{Kind, LabelSelector};
@@ -11,7 +11,7 @@ use crate::error::CliError;
 use crate::json;
 use skiff_api::jsonpath::shown;
 
-/// The columns of a table of conditions: heading and field.
+/// The columns of the conditions table, as pairs of heading and field name.
 pub(super) const CONDITIONS: [(&str, &str); 4] = [
     ("Type", "type"),
     ("Status", "status"),
@@ -44,7 +44,7 @@ async fn owned(cluster: &Cluster, owner: &Value, kind: Kind) -> Result<Vec<Value
     Ok(found)
 }
 
-/// The selector in the form of a query; one that cannot be read selects by nothing.
+/// A workload's selector in query syntax; empty (matching everything) if it is invalid.
 fn selector(object: &Value) -> String {
     let selector = object.pointer("/spec/selector").unwrap_or(&Value::Null);
     LabelSelector::from_json(selector)

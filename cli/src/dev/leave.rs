@@ -1,5 +1,5 @@
-//! The end of a `skiff dev`: what its nodes made on this machine goes with it. One that was killed
-//! could not do that; the next one does it instead.
+//! Cleanup for `skiff dev`: removes what its nodes created on this machine. If the process was killed, the next `skiff
+//! dev` cleans up instead.
 
 use std::path::{Path, PathBuf, absolute};
 
@@ -8,8 +8,8 @@ use skiff_node_agent::machine::{self, Standing, Traces, note};
 use crate::error::CliError;
 use crate::{print, process};
 
-/// Removes what other `skiff dev` have left that were killed. Containers of this one's own data
-/// directory are adopted, if the cluster is still the same.
+/// Removes the leftovers of killed `skiff dev` processes. Containers from our own data directory are kept and adopted
+/// if they belong to the same cluster.
 pub(super) async fn after_others(data_dir: &Path, docker_host: &str) {
     let notes = note::all();
     let mut ended = notes.iter().filter(|note| note.is_abandoned());
@@ -30,19 +30,21 @@ pub(super) async fn after_others(data_dir: &Path, docker_host: &str) {
             if gone.is_empty() {
                 return;
             }
-            print::note("Removing what a `skiff dev` has left that was killed.");
+            print::note("Removing the leftovers of a `skiff dev` that was killed.");
             if let Err(left) = machine::remove(&gone, &others).await {
                 print::warning(&format!(
-                    "not everything could be removed: {}",
+                    "some leftovers could not be removed: {}",
                     left.join("; ")
                 ));
             }
         }
-        Err(error) => tracing::warn!(%error, "cannot remove what others have left"),
+        Err(error) => {
+            tracing::warn!(%error, "cannot remove the leftovers of an earlier `skiff dev`")
+        }
     }
 }
 
-/// Removes everything that the nodes of a data directory have made here. None of them may run.
+/// Removes everything that the nodes of `data_dir` created on this machine. The nodes must be stopped.
 pub(super) async fn for_good(data_dir: &Path, docker_host: &str) -> Result<(), CliError> {
     let own = own(data_dir);
     let all = machine::look(docker_host).await;
@@ -56,11 +58,11 @@ pub(super) async fn for_good(data_dir: &Path, docker_host: &str) -> Result<(), C
     let (gone, others): (Vec<_>, Vec<_>) = all.into_iter().partition(is_ours);
     machine::remove(&gone, &others).await.map_err(|left| {
         let left = left.join("; ");
-        CliError::Failed(format!("{left}; `skiff node clean` removes what is left"))
+        CliError::Failed(format!("{left}; run `skiff node clean` to remove the rest"))
     })
 }
 
-/// The data directory, as agents' notes name those below it.
+/// The data directory as an absolute path, for comparison with the paths in the agents' state files.
 fn own(data_dir: &Path) -> PathBuf {
     absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned())
 }

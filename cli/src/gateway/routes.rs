@@ -1,5 +1,4 @@
-//! `skiff gateway routes`: the table that every gateway makes of the same objects, and what each
-//! route leads to.
+//! `skiff gateway routes`: builds the same routing table as the gateways, and prints each route with its backend.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
@@ -15,16 +14,16 @@ use crate::get::pretty_json;
 use crate::print;
 use crate::table::Table;
 
-/// What routes lead to.
+/// The kinds needed to resolve a route's backend.
 const CATALOG: [Kind; 2] = [Kind::Service, Kind::EndpointSlice];
 
-/// All that can be read; what cannot is not served either.
+/// Decodes the objects, skipping invalid ones as the gateways do.
 fn typed<T: WireType>(values: &[Value]) -> Vec<T> {
     let read = |value| skiff_api::typed(value).ok();
     values.iter().filter_map(read).collect()
 }
 
-/// Runs the verb.
+/// Runs `skiff gateway routes`.
 pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(), CliError> {
     let (client, all) = (&cluster.client, ListOptions::default());
     let ingresses = client.list::<Value>(Kind::Ingress, None, &all).await?;
@@ -70,7 +69,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     Ok(())
 }
 
-/// The Ingresses that Skiff's gateways do not serve, and why.
+/// A warning for each Ingress that Skiff's gateways do not serve, with the reason.
 fn elsewhere(ingresses: &[Ingress], classes: &[IngressClass]) -> Vec<String> {
     let said = |ingress: &Ingress| {
         let why = route::elsewhere(ingress, classes)?;
@@ -110,7 +109,7 @@ fn shown(route: &Route, catalog: &Catalog) -> Value {
     })
 }
 
-/// `shop/cart-2:80 10%`, and how far it is if it judges itself.
+/// Formats a canary as `shop/cart-2:80 10%`, followed by its phase if it is automatic.
 fn of_canary(canary: &Canary) -> String {
     let weighed = format!("{} {}%", canary.backend, canary.weight_percent);
     match canary.auto.as_deref() {
@@ -177,7 +176,7 @@ mod tests {
             text(&routes),
             str![[r#"
 HOST           PATH    MATCH    SERVICE        ENDPOINTS   CANARY   INGRESS      TROUBLE
-shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   there is no such service
+shop.example   /cart   Prefix   shop/cart:80   0           <none>   shop/front   the service does not exist
 
 "#]]
         );

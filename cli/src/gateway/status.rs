@@ -1,5 +1,5 @@
-//! `skiff gateway status`: the gateways that the leader hears of, and the nodes that say that they run
-//! one of which it hears nothing.
+//! `skiff gateway status`: lists the gateways that report to the leader, and the nodes whose gateway is enabled but
+//! does not report.
 
 use serde::Serialize;
 use serde_json::Value;
@@ -14,18 +14,18 @@ use crate::get::pretty_json;
 use crate::table::Table;
 use crate::{json as read, print};
 
-/// What a node with a gateway has, and where that listens.
+/// Annotation of a node that runs a gateway. Its value is the listen address.
 const GATEWAY: &str = "network.skiff.io/gateway";
 
-/// What is shown.
+/// The command's output.
 #[derive(Debug, Serialize)]
 struct Shown {
     gateways: Vec<Known>,
-    /// Nodes whose gateway is not heard of.
+    /// Nodes whose gateway does not report to the leader.
     silent: Vec<String>,
 }
 
-/// Runs the verb.
+/// Runs `skiff gateway status`.
 pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(), CliError> {
     let heard: Heard = cluster.client.json(Request::get(PATH)).await?;
     let all = ListOptions::default();
@@ -50,7 +50,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &GatewayShowArgs) -> Result<(),
     }
 }
 
-/// Whether the cluster is known to have no gateway at all; false if the user may not find out.
+/// Whether the cluster definitely has no gateway. `false` if the user lacks permission to check.
 pub(super) async fn is_absent(cluster: &Cluster) -> bool {
     let heard = cluster.client.json::<Heard>(Request::get(PATH)).await;
     if !heard.is_ok_and(|heard| heard.gateways.is_empty()) {
@@ -61,10 +61,10 @@ pub(super) async fn is_absent(cluster: &Cluster) -> bool {
     nodes.is_ok_and(|nodes| silent(&nodes.items, &[]).is_empty())
 }
 
-/// What to do about that.
-pub(super) const ABSENT: &str = "No gateway runs: start a server or an agent with --gateway";
+/// The message for a cluster without a gateway.
+pub(super) const ABSENT: &str = "No gateway is running: start a server or an agent with --gateway";
 
-/// The nodes that say that they run a gateway of which nothing is heard.
+/// The nodes that have the gateway annotation but whose gateway does not report.
 fn silent(nodes: &[Value], heard: &[Known]) -> Vec<String> {
     let says = |node: &&Value| {
         let annotations = node.pointer("/metadata/annotations");

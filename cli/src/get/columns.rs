@@ -1,4 +1,4 @@
-//! `-o custom-columns=NAME:.metadata.name,…`: a table of fields, worded and formed as kubectl does it.
+//! `-o custom-columns=NAME:.metadata.name,…`, with the same output and error messages as kubectl.
 
 use serde_json::Value;
 
@@ -6,14 +6,14 @@ use crate::error::CliError;
 use crate::table::Table;
 use skiff_api::jsonpath::{Path, shown};
 
-/// The columns of a table: headings and where their cells come from.
+/// The columns of a table, as pairs of heading and JSONPath.
 pub(super) struct CustomColumns(Vec<(String, Path)>);
 
 impl CustomColumns {
-    /// Reads `HEADING:PATH,…`.
+    /// Parses `HEADING:PATH,…`.
     ///
     /// # Errors
-    /// [`CliError::Usage`] for an entry without a path, or with one that is wrong.
+    /// [`CliError::Usage`] if an entry's path is missing or invalid.
     pub(super) fn parse(text: &str) -> Result<Self, CliError> {
         if text.is_empty() {
             let why = "custom-columns format specified but no custom columns given";
@@ -31,7 +31,7 @@ impl CustomColumns {
             .map(Self)
     }
 
-    /// The table of objects.
+    /// Builds a table with one row per object.
     pub(super) fn table(&self, objects: &[Value]) -> Table {
         let headings: Vec<&str> = self.0.iter().map(|(heading, _)| heading.as_str()).collect();
         let mut table = Table::new(&headings);
@@ -50,7 +50,7 @@ impl CustomColumns {
     }
 }
 
-/// A value as Go prints it: `map[a:b]`, `[a b]`.
+/// Formats a value as Go does: `map[a:b]`, `[a b]`.
 fn go_text(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),

@@ -1,4 +1,4 @@
-//! `-o go-template`: Go's templates, with kubectl's function `base64decode`.
+//! `-o go-template`: Go templates, with kubectl's `base64decode` function.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,7 +6,7 @@ use gotmpl::{Template, TemplateError, Value};
 
 use crate::error::CliError;
 
-/// The text that a template makes of an object or a list.
+/// Renders a template for an object or a list.
 pub(super) fn render(template: &str, object: &serde_json::Value) -> Result<String, CliError> {
     let parsed = Template::new("output")
         .func("base64decode", decode)
@@ -18,7 +18,7 @@ pub(super) fn render(template: &str, object: &serde_json::Value) -> Result<Strin
 fn decode(arguments: &[Value]) -> gotmpl::Result<Value> {
     let failed = |why| TemplateError::Exec(format!("base64decode: {why}"));
     let [Value::String(coded)] = arguments else {
-        return Err(failed("needs one text"));
+        return Err(failed("expected one string argument"));
     };
     let bytes = STANDARD
         .decode(coded.as_bytes())

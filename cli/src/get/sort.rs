@@ -1,5 +1,5 @@
-//! `--sort-by`: objects in the order of one of their fields. Quantities and numbers go by size, texts by
-//! their letters, with numbers in them by size, too: `web-2` stands before `web-10`.
+//! `--sort-by`: sorts objects by a field. Quantities and numbers sort by value. Strings sort naturally, so `web-2`
+//! comes before `web-10`.
 
 use std::cmp::Ordering;
 
@@ -9,10 +9,10 @@ use skiff_api::quantity;
 use crate::error::CliError;
 use skiff_api::jsonpath::{Path, shown};
 
-/// Sorts items by a field of the object in each. Those without the field come first.
+/// Sorts items by a field of each item's object. Items without the field come first.
 ///
 /// # Errors
-/// [`CliError::Usage`] if the path is wrong, or none of the objects has the field.
+/// [`CliError::Usage`] if the path is invalid or no object has the field.
 pub(super) fn by<T>(
     path: &str,
     items: &mut [T],
@@ -47,7 +47,7 @@ impl Ord for Key {
         let amount = |key: &Self| quantity::millicores(&key.0).ok();
         match (amount(self), amount(other)) {
             (Some(a), Some(b)) => a.cmp(&b).then_with(|| self.0.cmp(&other.0)),
-            // All amounts before all texts, so that three keys never stand in a circle.
+            // All quantities sort before all strings, which keeps the order transitive.
             (Some(_), None) => Ordering::Less,
             (None, Some(_)) => Ordering::Greater,
             (None, None) => natural(&self.0, &other.0),
@@ -55,7 +55,7 @@ impl Ord for Key {
     }
 }
 
-/// Compares texts piece by piece: runs of digits by size, all else by letters.
+/// Compares strings in natural order: runs of digits by value, everything else by character.
 fn natural(a: &str, b: &str) -> Ordering {
     let (mut a_rest, mut b_rest) = (a, b);
     while !a_rest.is_empty() && !b_rest.is_empty() {
@@ -78,7 +78,7 @@ fn natural(a: &str, b: &str) -> Ordering {
     a_rest.len().cmp(&b_rest.len()).then_with(|| a.cmp(b))
 }
 
-/// The first run of digits or of others, and the rest.
+/// Splits off the leading run of digits or of non-digits.
 fn piece(text: &str) -> (&str, &str) {
     let is_number = text.starts_with(|c: char| c.is_ascii_digit());
     let end = text.find(|c: char| c.is_ascii_digit() != is_number);

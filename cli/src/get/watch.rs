@@ -1,4 +1,4 @@
-//! `skiff get -w`: what is there, then each change as it comes.
+//! `skiff get -w`: prints the current objects, then each change.
 
 use serde_json::Value;
 use skiff_api::Kind;
@@ -44,7 +44,7 @@ fn watcher(view: &View<'_>, kind: Kind, options: ListOptions) -> Watcher {
     Watcher::new(view.cluster.client.clone(), kind, scope, options)
 }
 
-/// Shows rows of tables; never the headings twice.
+/// Prints changes as table rows, with the headings only once.
 async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<(), CliError> {
     let mut widths = Vec::new();
     let mut headings = !view.args.no_headers;
@@ -69,7 +69,7 @@ async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<
     loop {
         match next(&mut watcher).await {
             Event::Applied(table) | Event::Deleted(table) => show(&table)?,
-            // The history was lost; what is there now stands for what was missed.
+            // The watch restarted and may have missed events, so print the current state.
             Event::Restarted(_) => {
                 if let Some(table) = view.table(target, &mut outcome).await? {
                     show(&table)?;
@@ -79,7 +79,7 @@ async fn rows(view: &View<'_>, target: &Target, options: ListOptions) -> Result<
     }
 }
 
-/// Shows whole objects.
+/// Prints changes as whole objects.
 async fn objects(
     view: &View<'_>,
     kind: Kind,
@@ -113,14 +113,12 @@ async fn objects(
     }
 }
 
-/// The next event; failures on the way are told and waited out.
+/// The next watch event. Errors are printed as warnings and retried.
 async fn next(watcher: &mut Watcher) -> Event {
     loop {
         match watcher.next().await {
             Ok(event) => return event,
-            Err(error) => {
-                print::warning(&format!("{}; trying again", CliError::from(error).line()))
-            }
+            Err(error) => print::warning(&format!("{}; retrying", CliError::from(error).line())),
         }
     }
 }

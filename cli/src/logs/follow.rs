@@ -1,5 +1,5 @@
-//! `skiff logs -f` of several containers. With a selector it also follows the pods and containers that
-//! start later, so it goes on through a rollout.
+//! `skiff logs -f` for several containers. With a selector, it also follows pods and containers that start later, so it
+//! continues through a rollout.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print};
 
-/// Logs that are followed at once; more would read as noise.
+/// Maximum number of logs followed at once; more would be unreadable.
 const FOLLOWED_MAX: usize = 50;
 
 /// The logs that are being copied to the output.
@@ -29,7 +29,7 @@ impl<'a> Streams<'a> {
     fn new(cluster: &'a Cluster, args: &'a LogsArgs, count: usize) -> Result<Self, CliError> {
         if count > FOLLOWED_MAX {
             return Err(CliError::Usage(format!(
-                "{count} logs cannot be followed at once, only {FOLLOWED_MAX}; choose fewer pods"
+                "cannot follow {count} logs at once (the limit is {FOLLOWED_MAX}); select fewer pods"
             )));
         }
         let (tasks, outcome) = (JoinSet::new(), Ok(()));
@@ -41,7 +41,7 @@ impl<'a> Streams<'a> {
         })
     }
 
-    /// Copies a log in whole lines. A slow terminal holds it back.
+    /// Spawns a task that copies a log in whole lines. A slow terminal applies backpressure.
     fn start(&mut self, source: Source, request: Request) {
         let prefix = if self.args.prefix {
             source.prefix()
@@ -62,7 +62,7 @@ impl<'a> Streams<'a> {
         });
     }
 
-    /// Waits for the end of one log, and reports its failure. Cancel-safe.
+    /// Waits for one log to end and reports its error, if any. Cancel-safe.
     async fn one_ended(&mut self) -> Result<(), CliError> {
         match self.tasks.join_next().await {
             Some(Ok((source, Err(error)))) => tell(error, &source, &mut self.outcome),
@@ -71,7 +71,7 @@ impl<'a> Streams<'a> {
     }
 }
 
-/// Follows these logs to their ends.
+/// Follows the given logs until they all end.
 pub(super) async fn all(
     cluster: &Cluster,
     args: &LogsArgs,
@@ -91,7 +91,7 @@ pub(super) async fn all(
 /// A pod that the selector matches.
 struct Followed {
     pod: Value,
-    /// Its chosen containers, each with the restart count of the last run whose log was requested.
+    /// The selected containers, each with the restart count of the last run whose log was requested.
     runs: Vec<(String, Option<i64>)>,
 }
 
@@ -102,7 +102,7 @@ impl Followed {
         Ok(Self { pod, runs })
     }
 
-    /// A container that has started since its log was last requested. It counts as requested afterwards.
+    /// Returns a container that has started since its log was last requested, and marks it as requested.
     fn take_started(&mut self) -> Option<Source> {
         let pod = &self.pod;
         self.runs.iter_mut().find_map(|(container, requested)| {
@@ -113,7 +113,8 @@ impl Followed {
         })
     }
 
-    /// Whether it has run to its end, as the pod of a Job does. A pod that is deleted may be replaced.
+    /// Whether the pod has run to completion, like a Job's pod. A deleted pod does not count, because it may be
+    /// replaced.
     fn has_finished(&self) -> bool {
         let text = |pointer| json::text(&self.pod, pointer);
         matches!(text("/status/phase"), "Succeeded" | "Failed")
@@ -161,7 +162,8 @@ pub(super) async fn selected(
     }
     let count = pods.values().map(|pod| pod.runs.len()).sum();
     let mut streams = Streams::new(cluster, args, count)?;
-    // `--tail` and `--since` are about the past: what starts later is shown from its first line.
+    // `--tail` and `--since` apply only to these initial logs. Containers that start later are shown from their first
+    // line.
     while let Some(source) = pods.values_mut().find_map(Followed::take_started) {
         let request = request(args, &source);
         streams.start(source, request);
@@ -187,7 +189,7 @@ pub(super) async fn selected(
                 }
             },
         }
-        // Beyond the limit a log waits until another has ended.
+        // At the limit, a new log waits until another one ends.
         while streams.tasks.len() < FOLLOWED_MAX
             && let Some(source) = pods.values_mut().find_map(Followed::take_started)
         {

@@ -1,26 +1,26 @@
-//! The three-way merge of `apply`: from what the manifest said last time, what it says now and what the server
-//! has to a strategic merge patch, which keeps what others have set. Pure.
+//! The three-way merge of `apply`. Computes a strategic merge patch from the last applied manifest, the new manifest
+//! and the live object, preserving fields that others set. Does no I/O.
 //!
-//! The server merges by the same schema, so both agree on which items of a list belong together.
+//! The server merges with the same schema, so both sides match list items in the same way.
 
 use serde_json::{Map, Value, json};
 use skiff_api::schema::{Field, Merge, Type};
 
 type Fields = Map<String, Value>;
 
-/// A part of an object in its three versions.
+/// The three versions of one part of an object.
 #[derive(Debug)]
 struct Versions<'v, T: ?Sized> {
-    /// What the manifest said last time.
+    /// From the last applied manifest.
     original: &'v T,
-    /// What it says now.
+    /// From the new manifest.
     modified: &'v T,
-    /// What the server has.
+    /// From the live object on the server.
     current: &'v T,
 }
 
-/// The strategic merge patch that brings `current` to what `modified` says, given that `original` was said
-/// last time. An empty map if there is nothing to do.
+/// The strategic merge patch that updates `current` to match `modified`, where `original` is the last applied manifest.
+/// An empty map if nothing changes.
 pub(crate) fn patch(
     of: Type<'_>,
     original: Option<&Value>,
@@ -36,7 +36,7 @@ pub(crate) fn patch(
     Value::Object(change_fields(None, of, &versions))
 }
 
-/// The patch for an object of a type. `field` holds the object, or the list that the object is in.
+/// The patch for an object of type `of`. `field` is the schema field that holds the object or its list.
 fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fields>) -> Fields {
     let Versions {
         original,
@@ -73,7 +73,7 @@ fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fi
                 };
                 patch.extend(change_list(key, field, of.item(), &versions));
             }
-            // A null in a manifest says that the field shall not be there.
+            // A null in a manifest means that the field should be absent, which it already is.
             (Value::Null, None) => {}
             (wanted, now) if now == Some(wanted) => {}
             (wanted, _) => _ = patch.insert(key.clone(), wanted.clone()),
@@ -88,7 +88,7 @@ fn change_fields(field: Option<&Field>, of: Type<'_>, versions: &Versions<'_, Fi
     patch
 }
 
-/// What a patch says of the list under a key: nothing if the list stays as it is.
+/// The patch entries for the list `name`; empty if the list is unchanged.
 fn change_list(
     name: &str,
     field: Option<&Field>,
@@ -115,7 +115,7 @@ fn change_list(
     merge_list(name, identity, field, of, versions)
 }
 
-/// The same for a list whose items are told apart.
+/// Like [`change_list`], for a list whose items each have a unique identity.
 fn merge_list(
     name: &str,
     identity: Identity<'_>,
@@ -172,7 +172,7 @@ fn merge_list(
     patch
 }
 
-/// What the items of a list are recognised by: a field, or themselves.
+/// How list items are identified: by a merge key, or by their whole value (`None`).
 #[derive(Clone, Copy)]
 struct Identity<'k>(Option<&'k str>);
 
@@ -181,14 +181,14 @@ impl Identity<'_> {
         self.0.map_or(Some(item), |key| item.get(key))
     }
 
-    /// The item of a list that is recognised as the same.
+    /// The item in `items` with the same identity as `item`.
     fn find<'i>(self, items: &'i [Value], item: &Value) -> Option<&'i Value> {
         let wanted = self.of(item);
         items.iter().find(|item| self.of(item) == wanted)
     }
 
-    /// Whether each item can be recognised, and no two as the same. Ports with one number and two protocols
-    /// are the same to a patch.
+    /// Whether every item has a unique identity. For example, two ports with the same number but different protocols do
+    /// not.
     fn tells_apart(self, items: &[Value]) -> bool {
         let is_first = |(place, item): (usize, &Value)| {
             let before = items.get(..place).unwrap_or_default();
@@ -197,7 +197,7 @@ impl Identity<'_> {
         items.iter().enumerate().all(is_first)
     }
 
-    /// What identifies those items that another list has, too.
+    /// The identities of the `items` that also occur in `others`, in order.
     fn common<'i>(self, items: &'i [Value], others: &[Value]) -> Vec<&'i Value> {
         let both = items
             .iter()

@@ -1,4 +1,4 @@
-//! `skiff node clean`: removes what agents that are gone for good have left on this machine.
+//! `skiff node clean`: removes what permanently stopped agents have left on this machine.
 
 use std::io::{self, IsTerminal as _};
 
@@ -8,7 +8,7 @@ use crate::args::CleanArgs;
 use crate::error::CliError;
 use crate::{print, process};
 
-/// Shows what is left, asks, and removes it.
+/// Lists the leftovers, asks for confirmation and removes them.
 pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     let (gone, others) = sorted(args).await?;
     for traces in &others {
@@ -23,7 +23,7 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     if !args.yes && !is_agreed()? {
         return print::line("Nothing was removed.");
     }
-    // Whoever was asked took some time: an agent may run by now.
+    // Scan again: an agent may have started while the prompt was open.
     let (still, others) = sorted(args).await?;
     let gone: Vec<Traces> = still
         .into_iter()
@@ -40,9 +40,9 @@ pub(crate) async fn run(args: &CleanArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-/// What is to be removed, and all the rest.
+/// Scans the machine. Returns the leftovers to remove and those to keep.
 async fn sorted(args: &CleanArgs) -> Result<(Vec<Traces>, Vec<Traces>), CliError> {
-    let failed = |source| process::process("cannot tell what is to be removed", source);
+    let failed = |source| process::process("cannot determine what to remove", source);
     machine::all_are_known().map_err(failed)?;
     let all = look(&args.docker_host).await.map_err(failed)?;
     Ok(all.into_iter().partition(|traces| is_wanted(traces, args)))
@@ -55,7 +55,7 @@ fn is_wanted(traces: &Traces, args: &CleanArgs) -> bool {
             Standing::Runs(_) => false,
             Standing::Gone => true,
             Standing::Stopped => args.all,
-            // Somebody may use it of whom this machine knows nothing: it must be named.
+            // An unknown agent may still use these resources, so require an explicit `--instance`.
             Standing::Unknown => args.all && named.is_some(),
         }
 }
@@ -64,43 +64,43 @@ fn named(traces: &Traces) -> String {
     format!("{} of {}", traces.whose.node, traces.whose.instance)
 }
 
-/// Why something stays.
+/// A line that explains why an agent's resources are kept.
 fn kept(traces: &Traces) -> String {
     let named = named(traces);
     let dir = traces.data_dir.as_deref().unwrap_or_else(|| "".as_ref());
     match traces.standing {
-        Standing::Runs(pid) => format!("{named} runs (process {pid}); it stays."),
+        Standing::Runs(pid) => format!("{named} is running (process {pid}); kept."),
         Standing::Stopped => format!(
-            "{named} is stopped and can start again from {}; it stays without --all: {traces}",
+            "{named} is stopped and can be restarted from {}; kept (use --all to remove): {traces}",
             dir.display()
         ),
         Standing::Unknown => {
             let instance = &traces.whose.instance;
             format!(
-                "{named} has left no word whether it comes back; it stays without --all --instance \
-                 {instance}: {traces}"
+                "{named} has an unknown agent that may still need it; kept (use --all --instance \
+                     {instance} to remove): {traces}"
             )
         }
-        Standing::Gone => format!("{named} is gone; it stays without its --instance: {traces}"),
+        Standing::Gone => format!("{named} is gone but does not match --instance; kept: {traces}"),
     }
 }
 
 fn is_agreed() -> Result<bool, CliError> {
     if !io::stdin().is_terminal() {
-        let why = "nothing was removed: say --yes where nobody can be asked";
+        let why = "nothing was removed: standard input is not a terminal; use --yes to confirm";
         return Err(CliError::Usage(why.into()));
     }
     print::text("Remove this? [y/N] ")?;
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
-    read.map_err(|source| process::process("cannot read the answer", source))?;
+    read.map_err(|source| process::process("cannot read the confirmation", source))?;
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))
 }
 
-/// What could not be removed, as an error.
+/// The error for leftovers that could not be removed.
 pub(crate) fn incomplete(left: Vec<String>) -> CliError {
     CliError::Failed(format!(
-        "not everything could be removed: {}",
+        "some leftovers could not be removed: {}",
         left.join("; ")
     ))
 }

@@ -1,4 +1,4 @@
-//! `skiff node remove`: deletes a Node, and with it the right of its machine to anything.
+//! `skiff node remove`: deletes a Node, which also revokes its credentials.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};
@@ -9,10 +9,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print, volume};
 
-/// Pods that are named one by one; of more only the number is said.
+/// Maximum number of pods listed by name; the rest are only counted.
 const NAMED_MAX: usize = 10;
 
-/// Runs the verb.
+/// Runs `skiff node remove`.
 pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), CliError> {
     let name = args.node.strip_prefix("node/").unwrap_or(&args.node);
     let key = Key::cluster(Kind::Node, name);
@@ -27,8 +27,8 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
     );
     if !args.yes {
         return print::text(&format!(
-            "node/{name} would be removed, and its machine locked out.\n{pods}\
-             Nothing was changed; --yes does it. To move its pods gently first: skiff drain {name}\n"
+            "node/{name} would be removed and its credentials revoked.\n{pods}Nothing was changed; use \
+                 --yes to remove it. To evict its pods gracefully first, run: skiff drain {name}\n"
         ));
     }
     let _: Value = cluster
@@ -37,13 +37,13 @@ pub(super) async fn run(cluster: &Cluster, args: &RemoveNodeArgs) -> Result<(), 
         .await?;
     print::text(&format!("node/{name} removed\n{pods}"))?;
     print::note(
-        "Its machine is locked out within seconds; `skiff node clean` there removes what is left. With a join token that is still good it could come \
-         back: see `skiff token list`.",
+        "Its credentials are revoked within seconds. Run `skiff node clean` on that machine to remove its \
+             leftovers. It can rejoin with any valid join token; see `skiff token list`.",
     );
     Ok(())
 }
 
-/// What becomes of the pods of a node that goes, in some lines.
+/// Describes what happens to the pods of a removed node, one line per outcome.
 fn consequences(pods: &[Value]) -> String {
     let is_over = |pod: &&Value| {
         let phase = json::text(pod, "/status/phase");
@@ -54,7 +54,7 @@ fn consequences(pods: &[Value]) -> String {
         running.partition(|pod| json::controller(pod).is_some());
     let mut text = String::new();
     if !owned.is_empty() {
-        text += &format!("  started elsewhere: {}\n", count(owned.len()));
+        text += &format!("  replaced on other nodes: {}\n", count(owned.len()));
     }
     if !alone.is_empty() {
         let names = alone.iter().take(NAMED_MAX);
@@ -67,7 +67,7 @@ fn consequences(pods: &[Value]) -> String {
             ""
         };
         text += &format!(
-            "  gone for good, since nothing makes them anew: {} ({}{more})\n",
+            "  lost, because no controller recreates them: {} ({}{more})\n",
             count(alone.len()),
             names.join(", ")
         );
@@ -103,8 +103,8 @@ mod tests {
         ];
         assert_eq!(
             consequences(&pods),
-            "  started elsewhere: 2 pods\n  \
-             gone for good, since nothing makes them anew: 1 pod (d/solo)\n"
+            "  replaced on other nodes: 2 pods\n  \
+             lost, because no controller recreates them: 1 pod (d/solo)\n"
         );
         assert_eq!(consequences(&pods[3..]), "");
     }

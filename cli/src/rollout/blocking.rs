@@ -1,4 +1,4 @@
-//! Which pod stands in the way of a workload, and why. The deciding part is pure.
+//! Finds the pod that keeps a workload from becoming ready, and the cause. Only [`first`] does I/O.
 
 use serde_json::Value;
 use skiff_api::{Kind, LabelSelector};
@@ -7,7 +7,8 @@ use skiff_client::{ClientError, ListOptions};
 use crate::connect::Cluster;
 use crate::json;
 
-/// The first pod, by name, that keeps a workload from being ready: `pod "x": cause`; or why no pod is made.
+/// Describes the first pod (by name) that keeps a workload from being ready, as `pod "x": cause`, or why its pods
+/// cannot be created.
 pub(crate) async fn first(
     cluster: &Cluster,
     kind: Kind,
@@ -63,7 +64,7 @@ fn newest<'a>(deployment: &Value, sets: &'a [Value]) -> Option<&'a Value> {
         })
 }
 
-/// The first pod of a ReplicaSet that is not ready, and why.
+/// Describes the first unready pod (by name) that `owner` controls.
 fn pick(owner: &Value, pods: &[Value]) -> Option<String> {
     let mut owned: Vec<&Value> = pods
         .iter()
@@ -73,7 +74,7 @@ fn pick(owner: &Value, pods: &[Value]) -> Option<String> {
     owned.into_iter().find_map(cause)
 }
 
-/// Why a pod is not ready: `pod "x": ImagePullBackOff: …`; `None` if it is.
+/// Why a pod is not ready, as in `pod "x": ImagePullBackOff: …`; `None` if it is ready or has succeeded.
 pub(crate) fn cause(pod: &Value) -> Option<String> {
     let is = |kind: &str, status: &str| {
         json::condition(pod, kind).filter(|c| json::text(c, "/status") == status)
@@ -107,7 +108,7 @@ pub(crate) fn cause(pod: &Value) -> Option<String> {
     Some(format!("pod {:?}: {why}", json::name(pod)))
 }
 
-/// What keeps the first container that is kept from running.
+/// Describes the first container that is stuck waiting or has exited with an error.
 fn container_cause(pod: &Value) -> Option<String> {
     let kinds = ["/status/initContainerStatuses", "/status/containerStatuses"];
     let containers = kinds.iter().flat_map(|kind| json::items(pod, kind));

@@ -1,4 +1,4 @@
-//! `skiff rollout history` and `undo`: the revisions that a workload's ReplicaSets or ControllerRevisions keep.
+//! `skiff rollout history` and `undo`. Revisions are stored in a workload's ReplicaSets or ControllerRevisions.
 
 use std::collections::BTreeMap;
 
@@ -16,10 +16,10 @@ use crate::{json, print, resource};
 /// The annotation with a ReplicaSet's revision.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
 
-/// The annotation with the reason that someone gave for a revision.
+/// The annotation in which a user records the reason for a revision.
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
-/// What a Deployment keeps of its annotations when it goes back: they are no revision's.
+/// Annotations that belong to the Deployment itself rather than to a revision. A rollback leaves them unchanged.
 const OWN: [&str; 8] = [
     "skiff.io/rolled-out",
     "skiff.io/restored-as",
@@ -31,7 +31,7 @@ const OWN: [&str; 8] = [
     "deployment.kubernetes.io/max-replicas",
 ];
 
-/// The label that tells the pods of one ReplicaSet from those of another.
+/// The label that distinguishes the pods of different ReplicaSets.
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub(super) async fn show(cluster: &Cluster, args: &UndoArgs) -> Result<(), CliError> {
@@ -98,7 +98,7 @@ async fn undo_one(cluster: &Cluster, key: &Key, to: Option<u64>) -> Result<(), C
             "{name} skipped rollback (current template already matches revision {current})"
         ));
     }
-    // Both are replaced as a whole: a merge would keep what the revision did not have.
+    // Replace the template and annotations entirely; a merge would keep fields that the old revision did not have.
     let patch = json!([
         {"op": "replace", "path": "/spec/template", "value": template},
         {"op": "add", "path": "/metadata/annotations", "value": annotations(&workload, set)},
@@ -117,11 +117,11 @@ fn number(revision: &Value) -> Option<u64> {
         .or_else(|| json::annotation(revision, REVISION).parse().ok())
 }
 
-/// The revisions of a workload by number.
+/// A workload's revisions, keyed by revision number.
 async fn revisions(cluster: &Cluster, workload: &Value) -> Result<BTreeMap<u64, Value>, CliError> {
     let selector = workload.pointer("/spec/selector").unwrap_or(&Value::Null);
     let selector = LabelSelector::from_json(selector)
-        .map_err(|error| CliError::Usage(format!("the deployment's selector: {error}")))?;
+        .map_err(|error| CliError::Usage(format!("invalid workload selector: {error}")))?;
     let options = ListOptions::labels(selector.to_string());
     let namespace = Some(json::namespace(workload));
     let kind = if workload["kind"] == "Deployment" {
@@ -144,7 +144,7 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
     revisions.get(&number).ok_or_else(|| {
         let known: Vec<String> = revisions.keys().map(u64::to_string).collect();
         CliError::Usage(format!(
-            "unable to find revision {number}; there are: {}",
+            "unable to find revision {number}; available revisions: {}",
             if known.is_empty() {
                 "none".to_owned()
             } else {
@@ -154,7 +154,8 @@ fn find(revisions: &BTreeMap<u64, Value>, number: u64) -> Result<&Value, CliErro
     })
 }
 
-/// The annotations of a Deployment that goes back to a ReplicaSet: why it was made is told again.
+/// The workload's annotations after a rollback to `set`. The revision's annotations, such as its change cause, are
+/// restored.
 fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
     const ANNOTATIONS: &str = "/metadata/annotations";
     let own = json::entries(workload, ANNOTATIONS)
@@ -165,7 +166,7 @@ fn annotations(workload: &Value, set: &Value) -> Map<String, Value> {
         .collect()
 }
 
-/// A revision's pod template as the workload had it.
+/// A revision's pod template, without the fields that the controller added.
 fn template(set: &Value) -> Value {
     let mut template = json::at(set.get("data").unwrap_or(set), "/spec/template").clone();
     template

@@ -1,22 +1,22 @@
-//! How far a workload is, judged from its status alone. Pure; the words are kubectl's.
+//! Derives a workload's rollout state from its status. Does no I/O; the messages follow kubectl's.
 
 use serde_json::Value;
 use skiff_api::Kind;
 
 use crate::json;
 
-/// How far a workload is.
+/// The rollout state of a workload, with a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// It is as it should be.
+    /// The workload is ready or complete.
     Done(String),
-    /// It is on its way.
+    /// The rollout is in progress.
     Waiting(String),
-    /// It will not get there by itself.
+    /// The rollout has failed and needs intervention.
     Failed(String),
 }
 
-/// Judges an object; kinds that are never unready are done.
+/// The rollout state of an object. Kinds without readiness are always done.
 pub(crate) fn judge(kind: Kind, object: &Value) -> State {
     match kind {
         Kind::Deployment => deployment(object),
@@ -45,7 +45,7 @@ pub(crate) fn judge(kind: Kind, object: &Value) -> State {
     }
 }
 
-/// As `kubectl rollout status` does it.
+/// The state of a Deployment, with the same logic as `kubectl rollout status`.
 fn deployment(object: &Value) -> State {
     let name = json::name(object);
     if json::int(object, "/metadata/generation") > json::int(object, "/status/observedGeneration") {
@@ -98,7 +98,8 @@ fn deployment(object: &Value) -> State {
     State::Done(format!("deployment {name:?} successfully rolled out"))
 }
 
-/// A StatefulSet or a DaemonSet, by where it has its counts of wanted, updated and available pods.
+/// The state of a StatefulSet or DaemonSet. `counts` are JSON pointers to its desired, updated and available pod
+/// counts.
 fn rolling(kind: Kind, object: &Value, counts: [&str; 3]) -> State {
     let name = format!("{} {:?}", kind.info().singular, json::name(object));
     let [wanted, updated, available] = counts.map(|pointer| json::int(object, pointer));
@@ -109,7 +110,7 @@ fn rolling(kind: Kind, object: &Value, counts: [&str; 3]) -> State {
     let what = if json::int(object, "/metadata/generation")
         > json::int(object, "/status/observedGeneration")
     {
-        "its spec is not observed yet".to_owned()
+        "its spec update has not been observed yet".to_owned()
     } else if updated < to_update {
         format!("{updated} out of {to_update} new pods have been updated")
     } else if available < wanted {

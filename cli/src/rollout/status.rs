@@ -1,4 +1,4 @@
-//! `skiff rollout status`: follows a rollout; says which pod holds it up.
+//! `skiff rollout status`: watches a rollout and reports which pod is blocking it.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind};

@@ -1,4 +1,4 @@
-//! `skiff cp`: files to and from a container, as an archive through the container's `tar`.
+//! `skiff cp`: copies files to and from a container by streaming an archive through the container's `tar`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::progress::Metered;
 
-/// Runs the verb.
+/// Runs `skiff cp`.
 pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliError> {
     let (from, to) = (in_pod(&args.from), in_pod(&args.to));
     let Some((pod, path)) = from
@@ -20,7 +20,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &CopyArgs) -> Result<(), CliErr
         .filter(|(pod, path)| !pod.is_empty() && !path.is_empty())
     else {
         return Err(CliError::Usage(
-            "name one local path and one POD:PATH".into(),
+            "specify one local path and one POD:PATH".into(),
         ));
     };
     let (namespace, name) = pod.split_once('/').unwrap_or((&cluster.namespace, pod));
@@ -41,7 +41,7 @@ fn in_pod(place: &str) -> Option<(&str, &str)> {
         .filter(|_| !place.starts_with(['/', '.']))
 }
 
-/// The folder of a path and its last part, which is `.` if the path has no name of its own.
+/// Splits a path into its directory and file name. The name is `.` for paths such as `/` or `a/..`.
 fn split(path: &str) -> (&str, &str) {
     match path
         .trim_end_matches('/')
@@ -75,7 +75,7 @@ async fn upload(container: &Container<'_>, args: &CopyArgs, to: &str) -> Result<
     let packing = spawn_blocking(move || {
         let mut archive = tar::Builder::new(writer);
         archive.follow_symlinks(false);
-        // The tar of busybox cannot read sparse files.
+        // BusyBox tar cannot read sparse files.
         archive.sparse(false);
         match from.is_dir() {
             true => archive.append_dir_all(name, from),

@@ -1,4 +1,4 @@
-//! `skiff debug`: a container with tools in a running pod, in a copy of a pod, or on a node.
+//! `skiff debug`: starts a debug container in a running pod, in a copy of a pod, or on a node.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::print;
 
-/// How long the container may take to start: its image may have to be fetched.
+/// Timeout for the container's start, which may include an image pull.
 const START_MAX: Duration = Duration::from_secs(900);
 
-/// Runs the verb.
+/// Runs `skiff debug`.
 pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliError> {
     let (client, options) = (&cluster.client, WriteOptions::by("skiff-debug"));
     let create = async |pod: Value| {
@@ -70,7 +70,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &DebugArgs) -> Result<(), CliEr
     }
 }
 
-/// The fields of the debugging container that the flags set.
+/// Builds the spec of the debug container from the flags.
 fn debugger(args: &DebugArgs, name: &str) -> Value {
     let rights = match args.profile {
         Profile::General => json!({"capabilities": {"add": ["SYS_PTRACE"]}}),
@@ -102,7 +102,8 @@ fn debugger(args: &DebugArgs, name: &str) -> Value {
     container
 }
 
-/// A pod on a node. With more than baseline rights it has the node's namespaces, and its files at `/host`.
+/// Builds a debug pod for a node. Except with the baseline and restricted profiles, it shares the node's namespaces and
+/// mounts its root at `/host`.
 fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
     let on_host = !matches!(profile, Profile::Baseline | Profile::Restricted);
     let mut spec = json!({"nodeName": node, "restartPolicy": "Never", "tolerations": [{"operator": "Exists"}],
@@ -122,7 +123,7 @@ fn on_node(node: &str, profile: Profile, mut debugger: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
 }
 
-/// A copy of a pod. The debugging container changes the container of its name, or is added.
+/// Builds a copy of a pod. `debugger` is merged into the container of the same name, or else added.
 fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliError> {
     let mut containers = items(pod, "/spec/containers").to_vec();
     for (name, image) in &args.set_image {
@@ -158,7 +159,7 @@ fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliErro
         None if args.image.is_some() => containers.push(debugger),
         None if is_described => {
             return Err(CliError::Usage(
-                "name an --image, or a --container of the pod".into(),
+                "specify --image, or an existing container of the pod with --container".into(),
             ));
         }
         None => {}
@@ -177,7 +178,7 @@ fn copy(pod: &Value, args: &DebugArgs, debugger: Value) -> Result<Value, CliErro
     Ok(json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": args.copy_to}, "spec": spec}))
 }
 
-/// Adds fields and items to a value. Null changes nothing.
+/// Merges `more` into `base`: objects recursively, lists by appending. Null fields are skipped.
 fn overlay(base: &mut Value, more: Value) {
     match (base, more) {
         (Value::Object(base), Value::Object(more)) => {
@@ -196,8 +197,8 @@ fn remove(from: &mut Value, names: &[&str]) {
     }
 }
 
-/// Attaches once the container runs. Without input, or after the container's end, shows its log: that has the
-/// first lines too.
+/// Attaches once the container is running. Without `-i`, or if the container has already exited, prints its log
+/// instead, which includes the earliest output.
 async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Result<(), CliError> {
     let runs = tokio::time::timeout(START_MAX, started(container)).await;
     if runs.map_err(|late| failed("the container did not start", late))?? && args.stdio.stdin {
@@ -222,7 +223,7 @@ async fn attach(container: &Container<'_>, pod: &Value, args: &DebugArgs) -> Res
     Ok(())
 }
 
-/// Waits for the container's start, and tells why it waits. Returns whether it still runs.
+/// Waits for the container to start and prints the reasons for any delay. Returns whether it is still running.
 async fn started(container: &Container<'_>) -> Result<bool, CliError> {
     let mut told = String::new();
     loop {
@@ -234,7 +235,7 @@ async fn started(container: &Container<'_>) -> Result<bool, CliError> {
         if matches!(text(&pod, "/status/phase"), "Succeeded" | "Failed") {
             return Err(failed(
                 "the container did not start",
-                "its pod has ended; use --copy-to",
+                "its pod has terminated; use --copy-to",
             ));
         }
         let why = text(status, "/state/waiting/message");

@@ -1,4 +1,4 @@
-//! `skiff exec` and `skiff attach`: our standard streams, or our terminal, joined to a process in a container.
+//! `skiff exec` and `skiff attach`: connects the local standard streams or terminal to a process in a container.
 
 use std::io::{self, IsTerminal as _};
 
@@ -30,7 +30,7 @@ pub(crate) async fn run(
     join(&container, &pod, &args.stdio, command).await
 }
 
-/// Connects our streams until the process ends.
+/// Connects the local streams to the remote process until it exits.
 pub(super) async fn join(
     container: &Container<'_>,
     pod: &Value,
@@ -44,10 +44,13 @@ pub(super) async fn join(
     let tty = stdio.tty && stdin && has("/tty") && io::stdin().is_terminal();
     let server = container.open(command, stdin, tty).await?;
     let notes = [
-        (stdin != stdio.stdin, "The container takes no input."),
+        (
+            stdin != stdio.stdin,
+            "The container does not accept standard input.",
+        ),
         (
             tty != stdio.tty,
-            "Unable to use a TTY: the input or the container has no terminal.",
+            "Unable to use a TTY: standard input is not a terminal, or the container has no TTY.",
         ),
         (
             stdin && command.is_empty(),
@@ -60,12 +63,13 @@ pub(super) async fn join(
     let to = server.to.clone();
     tokio::select! {
         biased;
-        Err(why) = lend_terminal(&to), if tty => Err(failed("the terminal's session ended", why)),
+        Err(why) = lend_terminal(&to), if tty => Err(failed("the terminal session ended", why)),
         ended = carry(server, stdin.then(|| Box::new(io::stdin()) as _), None) => ended,
     }
 }
 
-/// Keeps the terminal raw and reports its size. Fails on a signal to end, so that the terminal is restored.
+/// Puts the terminal in raw mode and forwards its size changes. Returns an error on SIGTERM or SIGINT, so that the
+/// terminal is restored.
 async fn lend_terminal(server: &Sink) -> io::Result<()> {
     let mut resized = signal(SignalKind::window_change())?;
     let (mut terminated, mut interrupted) = (
@@ -94,12 +98,12 @@ async fn lend_terminal(server: &Sink) -> io::Result<()> {
     }
 }
 
-/// The settings of the terminal, restored on drop.
+/// The original terminal settings, restored on drop.
 struct Saved(Termios);
 
 impl Drop for Saved {
     fn drop(&mut self) {
-        // A terminal that is gone needs no settings.
+        // Ignore errors: the terminal may already be closed.
         tcsetattr(io::stdin(), OptionalActions::Now, &self.0).unwrap_or_default();
     }
 }

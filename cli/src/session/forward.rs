@@ -1,5 +1,5 @@
-//! `skiff port-forward`: local ports that lead to ports of a pod. Each connection has a WebSocket of its own,
-//! so a stalled one holds up no other, and a server's restart ends only the connections under way.
+//! `skiff port-forward`: forwards local ports to a pod. Each connection uses its own WebSocket, so a stalled one does
+//! not block the others, and a server restart closes only the open connections.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -21,10 +21,10 @@ use crate::connect::Cluster;
 use crate::error::CliError;
 use crate::{json, print};
 
-/// Connections at once on one local port; more wait to be accepted.
+/// Maximum concurrent connections per local port; further ones wait to be accepted.
 const CONNECTIONS_MAX: usize = 256;
 
-/// Runs the verb until the pod is gone.
+/// Runs `skiff port-forward` until the pod is deleted.
 pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), CliError> {
     let named = pick::named(cluster, &args.pod).await?;
     let pod = pick::pod(cluster, &args.pod, &named).await?;
@@ -35,7 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
     for text in &args.ports {
         let found = ports(text, &pod, (named.0 == Kind::Service).then_some(&named.1));
         let (local, remote) = found.ok_or_else(|| {
-            CliError::Usage(format!("{text:?} names no port of {}", args.pod.pod))
+            CliError::Usage(format!("{text:?} is not a port of {}", args.pod.pod))
         })?;
         let deaf = |why| failed(format!("cannot listen on port {local}"), why);
         for listener in listen(&args.address, local).await.map_err(deaf)? {
@@ -47,7 +47,7 @@ pub(crate) async fn run(cluster: &Cluster, args: &ForwardArgs) -> Result<(), Cli
     try_join_all(serving).await.map(drop)
 }
 
-/// The local port and the pod's port that `[LOCAL:]PORT` means.
+/// Resolves `[LOCAL:]PORT` to a local port and a pod port.
 fn ports(text: &str, pod: &Value, service: Option<&Value>) -> Option<(u16, u16)> {
     let (local, wanted) = text
         .split_once(':')
@@ -96,7 +96,7 @@ async fn listen(addresses: &[String], mut port: u16) -> io::Result<Vec<TcpListen
         port = listener.local_addr()?.port();
         listeners.push(listener);
         if is_local {
-            // A machine may have no IPv6.
+            // Ignore a failure, because the machine may not have IPv6.
             listeners.extend(TcpListener::bind((Ipv6Addr::LOCALHOST, port)).await);
         }
     }
@@ -126,14 +126,14 @@ async fn serve(
 }
 
 async fn forward(socket: TcpStream, client: Client, pod: Key, port: u16) -> Result<(), CliError> {
-    // Finds a server that answers.
+    // This request fails over to a reachable server before the WebSocket is opened.
     client.get::<Value>(&pod).await?;
     let request = Request::get(object_path(&pod, Some(Subresource::PortForward)))
         .query("ports", port.to_string());
     let server = connect(&client, &request).await?;
     relay(socket, server)
         .await
-        .map_err(|why| failed("a connection broke", why))
+        .map_err(|why| failed("a forwarded connection failed", why))
 }
 
 async fn relay(mut socket: TcpStream, mut server: Connection) -> io::Result<()> {
@@ -148,7 +148,7 @@ async fn relay(mut socket: TcpStream, mut server: Connection) -> io::Result<()> 
     };
     let mut reader = Side::Client.reader(&mut server.from, &server.to);
     let down = async {
-        // The channels for data and for errors each begin with the port's number.
+        // Skip the first message of the data and error channels; it holds the port number.
         reader.on_channel().await?;
         reader.on_channel().await?;
         while let Some((channel, data)) = reader.on_channel().await? {

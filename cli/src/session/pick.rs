@@ -1,4 +1,4 @@
-//! Which pod and which container a command line means.
+//! Resolves command-line arguments to a pod and a container.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::error::CliError;
 use crate::{logs, resource};
 use skiff_api::json::{self as field, at, text};
 
-/// The pause between two looks at pods that are waited for.
+/// Interval between polls while waiting for a pod.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// The object that the arguments name.
+/// Fetches the object named in the arguments.
 pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Value), CliError> {
     let (kind, name) = args.pod.split_once('/').unwrap_or(("pod", &args.pod));
     let kind = resource::kind(kind)?;
@@ -30,7 +30,8 @@ pub(super) async fn named(cluster: &Cluster, args: &PodArgs) -> Result<(Kind, Va
     ))
 }
 
-/// The named pod, or the running pod of a workload or service that has been ready for longest.
+/// The named pod, or the running pod of a workload or Service that has been ready the longest. Waits for one if
+/// necessary.
 pub(super) async fn pod(
     cluster: &Cluster,
     args: &PodArgs,
@@ -55,7 +56,7 @@ pub(super) async fn pod(
         if let Some(pod) = best(&pods.items) {
             return Ok(pod.clone());
         }
-        // No other pod will come. Whoever needs a running one says so.
+        // A finished Job creates no more pods, so return its last one. Callers that need a running pod check for that.
         let has_ended = ["Complete", "Failed"]
             .iter()
             .any(|end| field::condition(object, end).is_some());
@@ -72,7 +73,7 @@ pub(super) async fn pod(
     }
 }
 
-/// The running pod that has been ready for longest.
+/// The running pod that has been ready the longest, preferring pods that are not terminating.
 pub(crate) fn best(pods: &[Value]) -> Option<&Value> {
     let running = pods
         .iter()
@@ -104,7 +105,7 @@ pub(super) fn container<'a>(
     })
 }
 
-/// The item with that name in any list of containers below `part`, which is `/spec` or `/status`.
+/// Finds the container `name` in any container list under `part` (`/spec` or `/status`); null if absent.
 pub(super) fn entry<'a>(pod: &'a Value, part: &str, name: &str) -> &'a Value {
     let lists =
         field::entries(pod, part).filter(|(list, _)| list.to_lowercase().contains("container"));

@@ -1,5 +1,5 @@
-//! Unpacks an archive that a container has made, and so may be hostile.
-//! Makes only files and folders, only below the destination, and follows no link there.
+//! Unpacks an untrusted archive from a container. Creates only regular files and directories, only inside the
+//! destination, and never follows a symlink there.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -9,13 +9,13 @@ use std::path::{Component, Path, PathBuf};
 
 use crate::print;
 
-/// Bytes between the contents of two files. The library keeps long names in memory.
+/// Maximum number of header bytes between two files' contents, because the `tar` crate buffers long names in memory.
 const HEADERS_MAX: u64 = 1 << 20;
 
-/// Unpacks the file or folder `name`, which begins with `./`, as `to`.
+/// Unpacks the file or directory `name`, which starts with `./`, to the path `to`.
 ///
 /// # Errors
-/// The archive is damaged or holds anything else, or a file cannot be written.
+/// If the archive is corrupt or has entries outside `name`, or if a file cannot be written.
 pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> {
     let left = &Cell::new(HEADERS_MAX);
     let mut archive = tar::Archive::new(Rationed { from, left });
@@ -44,15 +44,15 @@ pub(super) fn unpack(from: impl Read, name: &Path, to: &Path) -> io::Result<()> 
         }
         left.set(HEADERS_MAX);
     }
-    // The exit code of tar comes after its padding.
+    // Read the trailing padding, because tar's exit code arrives only after it.
     io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
 }
 
-/// The local path of an entry.
+/// The local path for an archive entry. Fails if it would escape `to`.
 fn place(entry: &Path, name: &Path, to: &Path) -> io::Result<PathBuf> {
     let refused = || {
         io::Error::other(format!(
-            "the container sent {entry:?}, which leads out of {to:?}"
+            "the container sent {entry:?}, which is outside {to:?}"
         ))
     };
     let mut path = to.to_owned();
@@ -110,10 +110,10 @@ mod tests {
         let cases = [
             (file("d/plain"), "Ok"),
             (entry(Link, "d/hard", 0), "Ok"),
-            (file("d/../x"), "leads out"),
-            (file("/d/x"), "leads out"),
-            (file("x"), "leads out"),
-            (file("d/old/x"), "leads out"),
+            (file("d/../x"), "is outside"),
+            (file("/d/x"), "is outside"),
+            (file("x"), "is outside"),
+            (file("d/old/x"), "is outside"),
             (
                 [entry(Symlink, "d/new", 0), file("d/new/x")].concat(),
                 "NotFound",

@@ -1,4 +1,4 @@
-//! The archive of a volume on its way. Only that of a file passes through this machine.
+//! Transfers volume archives. Data passes through this machine only if the source or destination is a local file.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -15,16 +15,17 @@ use tokio::time::timeout;
 use crate::error::CliError;
 use crate::progress::{self, Meter};
 
-/// How long a server may take to begin its answer. An older one answers when the copy is done, or gives up by then.
+/// Timeout for the start of a response. An older server responds only when the copy is done, or gives up within this
+/// time.
 const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
-/// How long an answer may stand still once it has begun.
+/// Maximum time between chunks once a response has started.
 const STALL: Duration = Duration::from_secs(90);
 
-/// What an archive says of itself.
+/// Metadata of a copied archive.
 pub(super) struct Copied {
-    /// The time of the backup, or the empty text.
+    /// When the backup was taken; empty if unknown.
     pub(super) taken: String,
-    /// Its defect, such as a file that shrank.
+    /// Why the archive is incomplete, for example because a file shrank while it was read.
     pub(super) warning: Option<String>,
 }
 
@@ -35,7 +36,7 @@ fn request() -> Request {
     }
 }
 
-/// Copies from a file or a place to a place.
+/// Copies from a local file, `pv/NAME` or `s3://…` to `pv/NAME` or `s3://…`.
 pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied, CliError> {
     let request = request().query("to", to);
     let answer = if from.starts_with("pv/") || from.starts_with("s3://") {
@@ -57,7 +58,7 @@ pub(super) async fn copy(client: &Client, from: &str, to: &str) -> Result<Copied
     })
 }
 
-/// Shows the progress of a copy that a server makes, and returns its result. An older server sends only the result.
+/// Shows the progress of a server-side copy and returns its result. An older server sends only the result.
 async fn follow(client: &Client, request: Request) -> Result<Value, CliError> {
     let mut lines = client
         .stream(request.query("progress", "true"))
@@ -92,7 +93,8 @@ async fn unless_stalled<T>(
         .map_err(|_| ClientError::BodyStalled(STALL))?
 }
 
-/// Saves an archive of about `size` bytes, and returns its warning. The file gets its name when all of it is on the disk.
+/// Downloads an archive of about `size` bytes and returns its warning, if any. The file is renamed to `path` only after
+/// it is complete and synced.
 pub(super) async fn download(
     client: &Client,
     from: &str,
@@ -123,7 +125,7 @@ pub(super) async fn download(
         meter.add(piece.len());
     }
     if !trailer.is_whole() {
-        return Err(failed(io::Error::other("the archive is cut off")));
+        return Err(failed(io::Error::other("the archive is truncated")));
     }
     file.as_file().sync_all().map_err(failed)?;
     file.persist(path).map_err(|error| failed(error.error))?;

@@ -1,4 +1,4 @@
-//! `skiff volume ls`: claims, what is wrong with them, and their copies.
+//! `skiff volume ls`: lists claims, their copies and any warnings.
 
 use serde_json::Value;
 use skiff_api::Kind;

@@ -90,7 +90,7 @@ async fn errors_say_what_happened() {
         .unwrap_err();
     assert_eq!(
         error.to_string(),
-        "the server answered 502 Bad Gateway: bad gateway"
+        "the server responded with 502 Bad Gateway: bad gateway"
     );
     let error = client
         .get::<Value>(&Key::cluster(Kind::Node, "n2"))

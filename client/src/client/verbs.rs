@@ -1,4 +1,4 @@
-//! The verbs of the API: each is one request, a list is one per page.
+//! The API verbs. Each sends one request, except `list`, which sends one per page.
 
 use http::Method;
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use crate::error::ClientError;
 use crate::options::{DeleteOptions, ListOptions, Patch, WriteOptions};
 use crate::request::{Request, collection_path, object_path};
 
-/// Objects asked for per request when a collection is listed.
+/// Default page size of list requests.
 const PAGE: u32 = 500;
 
 /// A collection as of one revision.
@@ -42,15 +42,15 @@ impl Client {
     /// Reads an object.
     ///
     /// # Errors
-    /// [`ClientError::Status`] with `NotFound` if there is none; others as for any request.
+    /// [`ClientError::Status`] with `NotFound` if it does not exist; otherwise as for any request.
     pub async fn get<T: DeserializeOwned>(&self, key: &Key) -> Result<T, ClientError> {
         self.json(Request::get(object_path(key, None))).await
     }
 
-    /// Reads an object that need not exist.
+    /// Reads an object, or returns `None` if it does not exist.
     ///
     /// # Errors
-    /// As [`Client::get`], but for `NotFound`.
+    /// As [`Client::get`], except for `NotFound`.
     pub async fn get_opt<T: DeserializeOwned>(&self, key: &Key) -> Result<Option<T>, ClientError> {
         match self.get(key).await {
             Ok(object) => Ok(Some(object)),
@@ -59,10 +59,10 @@ impl Client {
         }
     }
 
-    /// Reads a collection, page by page: of one namespace, or of all if that is `None`.
+    /// Lists a collection page by page, in one namespace or (with `None`) in all.
     ///
     /// # Errors
-    /// Also `Expired` if a page is asked for too late; then the list starts afresh, once.
+    /// As for any request. If the continue token expires, the list restarts once; a second `Expired` is returned.
     pub async fn list<T: DeserializeOwned>(
         &self,
         kind: Kind,
@@ -118,7 +118,7 @@ impl Client {
             .await
     }
 
-    /// Creates below an object: an eviction or a binding of a pod.
+    /// Posts to a subresource, such as a pod's eviction or binding.
     ///
     /// # Errors
     /// As [`Client::create`].
@@ -134,10 +134,10 @@ impl Client {
             .await
     }
 
-    /// Replaces an object, or its status; `metadata.resourceVersion` in it guards the write.
+    /// Replaces an object or its status. Its `metadata.resourceVersion` is the precondition.
     ///
     /// # Errors
-    /// `Conflict` if the object has changed since.
+    /// `Conflict` if the object has changed since that version.
     pub async fn replace<T: DeserializeOwned>(
         &self,
         key: &Key,
@@ -150,7 +150,7 @@ impl Client {
             .await
     }
 
-    /// Changes an object, or its status or scale.
+    /// Patches an object, or its status or scale.
     ///
     /// # Errors
     /// `NotFound`, `Invalid`, … as [`ClientError::Status`].
@@ -170,10 +170,10 @@ impl Client {
         .await
     }
 
-    /// Deletes an object, or begins to: the answer is the object while it ends, else a `Status`.
+    /// Deletes an object. Returns the object if it is still terminating, otherwise a `Status`.
     ///
     /// # Errors
-    /// `NotFound` if there is none, `Conflict` if it has another uid.
+    /// `NotFound` if it does not exist, `Conflict` if its UID differs from the precondition.
     pub async fn delete(&self, key: &Key, options: &DeleteOptions) -> Result<Value, ClientError> {
         let request = Request::new(Method::DELETE, object_path(key, None));
         self.json(request.json("application/json", &options.to_json())?)

@@ -1,7 +1,7 @@
-//! kubeconfig files, merged as kubectl merges them: the first file that names something wins.
+//! Reads kubeconfig files and merges them as kubectl does: the first file that defines a name wins.
 //!
-//! kubectl knows one server per cluster. Further ones stand in an extension of the cluster, which
-//! kubectl keeps and passes over: `{name: skiff.io/servers, extension: {servers: [https://…]}}`.
+//! kubectl supports one server per cluster. Additional servers are listed in a cluster extension, which kubectl
+//! preserves and ignores: `{name: skiff.io/servers, extension: {servers: [https://…]}}`.
 
 mod document;
 
@@ -21,7 +21,7 @@ use crate::error::ConfigError;
 use crate::proxy::Proxy;
 use crate::tls::{Identity, Trust};
 
-/// The name of the extension of a cluster that lists further servers of it.
+/// Name of the cluster extension that lists additional servers.
 pub const SERVERS_EXTENSION: &str = "skiff.io/servers";
 
 /// One or more kubeconfig files, merged.
@@ -34,14 +34,14 @@ pub struct Kubeconfig {
     contexts: Vec<Named<ContextEntry>>,
 }
 
-/// An entry of one of the three lists. The key beside `name` differs from list to list.
+/// An entry of `clusters`, `users` or `contexts`. The key next to `name` depends on the list.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, bound = "T: Default + Deserialize<'de>")]
 struct Named<T> {
     name: String,
     #[serde(alias = "cluster", alias = "user", alias = "context")]
     entry: T,
-    /// The file that has the entry.
+    /// The file that defines this entry.
     #[serde(skip)]
     file: PathBuf,
 }
@@ -58,7 +58,7 @@ struct ClusterEntry {
     extensions: Vec<Extension>,
 }
 
-/// What a program keeps in a file for itself.
+/// A kubeconfig extension: tool-specific data that other tools ignore.
 #[derive(Clone, Debug, Deserialize)]
 struct Extension {
     name: String,
@@ -96,7 +96,7 @@ struct ContextEntry {
 }
 
 impl Kubeconfig {
-    /// Reads and merges files; of each name, and of `current-context`, the first one counts.
+    /// Reads and merges files. For each name and for `current-context`, the first definition wins.
     ///
     /// # Errors
     /// [`ConfigError::Read`] or [`ConfigError::Parse`], naming the file.
@@ -109,7 +109,7 @@ impl Kubeconfig {
         Ok(merged)
     }
 
-    /// Reads the text of one file; `path` is for messages and for relative paths in it.
+    /// Parses one file's text. `path` is used in error messages and to resolve relative paths.
     ///
     /// # Errors
     /// [`ConfigError::Parse`], naming the file.
@@ -135,10 +135,10 @@ impl Kubeconfig {
         add_new(&mut self.contexts, later.contexts);
     }
 
-    /// The configuration of a context: the named one, or the current one.
+    /// Builds the client configuration for the named context, or for the current one.
     ///
     /// # Errors
-    /// [`ConfigError`] if something is missing, unreadable or not supported.
+    /// [`ConfigError`] if a setting is missing, unreadable or not supported.
     pub fn client_config(&self, context: Option<&str>) -> Result<ClientConfig, ConfigError> {
         let name = context.unwrap_or(&self.current_context);
         if name.is_empty() {
@@ -160,7 +160,7 @@ impl Kubeconfig {
 }
 
 impl Named<ClusterEntry> {
-    /// The cluster's server, then the further ones.
+    /// The cluster's `server`, followed by the additional servers from the extension.
     fn servers(&self) -> Result<Vec<Server>, ConfigError> {
         let mut addresses = vec![self.entry.server.clone()];
         let ours = |extension: &&Extension| extension.name == SERVERS_EXTENSION;
@@ -266,12 +266,12 @@ impl Named<UserEntry> {
 }
 
 impl<T> Named<T> {
-    /// Where relative paths in the entry start.
+    /// The directory against which the entry's relative paths are resolved.
     fn folder(&self) -> &Path {
         self.file.parent().unwrap_or(Path::new(""))
     }
 
-    /// The PEM text that stands in the file or beside it; what stands in it wins.
+    /// Loads PEM text from the inline base64 field or, if that is unset, from the referenced file.
     fn pem(
         &self,
         field: &'static str,
@@ -306,7 +306,7 @@ fn read_text(path: &Path) -> Result<String, ConfigError> {
     })
 }
 
-/// Records the file of each entry. Like kubectl, refuses a name that a list has twice: either entry may be meant.
+/// Records the source file of each entry. Like kubectl, rejects duplicate names in a list because they are ambiguous.
 fn adopt<T>(list: &str, entries: &mut [Named<T>], file: &Path) -> Result<(), serde_yaml::Error> {
     let mut names = BTreeSet::new();
     for entry in entries {

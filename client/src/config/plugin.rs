@@ -1,4 +1,4 @@
-//! Credential plugins (`exec` in a kubeconfig), such as kubelogin for OIDC: a program that prints a token.
+//! Credential plugins (`exec` in a kubeconfig): programs that print a token, such as kubelogin for OIDC.
 
 use std::io::IsTerminal as _;
 use std::path::Path;
@@ -29,7 +29,8 @@ struct Variable {
 }
 
 impl Plugin {
-    /// Runs it. A relative path is one below `folder`. The error is a clause about the plugin.
+    /// Runs the plugin and returns its token. A relative command path is resolved against `folder`. The error text
+    /// completes [`crate::ConfigError::Plugin`].
     pub(super) fn token(&self, folder: &Path) -> Result<Token, String> {
         let program = &self.command;
         let interactive = self.interactive_mode != "Never" && std::io::stdin().is_terminal();
@@ -52,11 +53,9 @@ impl Plugin {
         .map_err(|err| format!("{program:?} cannot be run: {err}"))?;
         let answer: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         match skiff_api::json::text(&answer, "/status/token") {
-            _ if !output.status.success() => {
-                Err(format!("{program:?} has failed: {}", output.status))
-            }
+            _ if !output.status.success() => Err(format!("{program:?} failed: {}", output.status)),
             "" => Err(format!(
-                "{program:?} has printed no token; skiff takes no certificates from plugins"
+                "{program:?} printed no token; skiff does not support certificates from plugins"
             )),
             token => Ok(Token::new(token)),
         }

@@ -1,4 +1,4 @@
-//! The address of a server, parsed once.
+//! The parsed address of an API server.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,7 +21,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// The server at a host name or IP address, over TLS.
+    /// A TLS server at a host name or IP address.
     #[must_use]
     pub fn at(host: &str, port: u16) -> Self {
         Self {
@@ -34,27 +34,27 @@ impl Server {
         }
     }
 
-    /// Expects another name than the host's in the server's certificate.
+    /// Overrides the name expected in the server's certificate. The default is the host.
     #[must_use]
     pub fn with_tls_name(mut self, name: Option<String>) -> Self {
         self.tls_name = name;
         self
     }
 
-    /// Connects through a proxy, or directly.
+    /// Sets the proxy; `None` connects directly.
     #[must_use]
     pub fn with_proxy(mut self, proxy: Option<Proxy>) -> Self {
         self.proxy = proxy.map(Arc::new);
         self
     }
 
-    /// The proxy that connections go through.
+    /// The proxy, if any.
     #[must_use]
     pub fn proxy(&self) -> Option<&Proxy> {
         self.proxy.as_deref()
     }
 
-    /// Whether to speak TLS.
+    /// Whether connections use TLS.
     #[must_use]
     pub fn tls(&self) -> bool {
         self.tls
@@ -88,7 +88,7 @@ impl Server {
         }
     }
 
-    /// The whole address of a path and query on this server.
+    /// The absolute URL of `target` (path and query) on this server.
     #[must_use]
     pub fn uri(&self, target: &str) -> String {
         format!("{self}{target}")
@@ -122,16 +122,16 @@ impl FromStr for Server {
             Some("http") => (false, 80),
             _ => return Err(bad("the scheme must be https or http")),
         };
-        let authority = uri.authority().ok_or_else(|| bad("it names no host"))?;
+        let authority = uri.authority().ok_or_else(|| bad("it has no host"))?;
         if authority.as_str().contains('@') {
-            return Err(bad("user and password do not belong there"));
+            return Err(bad("it must not contain a user name or password"));
         }
         let host = authority
             .host()
             .trim_start_matches('[')
             .trim_end_matches(']');
         if host.is_empty() {
-            return Err(bad("it names no host"));
+            return Err(bad("it has no host"));
         }
         Ok(Self {
             tls,

@@ -1,4 +1,4 @@
-//! Which proxy `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` choose for a host, by the rules of Go and so of kubectl.
+//! Selects the proxy for a host from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, following the rules of Go and kubectl.
 
 use std::net::IpAddr;
 
@@ -15,13 +15,14 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Those of this process.
+    /// Reads the variables from this process's environment.
     #[must_use]
     pub fn read() -> Self {
         Self::from_variables(|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))
     }
 
-    /// Those that a function looks up. Upper case wins over lower case, and an empty variable counts as unset.
+    /// Reads the variables through a lookup function. Upper case wins over lower case, and an empty variable counts as
+    /// unset.
     #[must_use]
     pub fn from_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let either = |upper: &str| {
@@ -68,7 +69,7 @@ fn address(host: &str) -> Option<IpAddr> {
     Some(address.to_canonical())
 }
 
-/// Whether an entry of `NO_PROXY` covers a host. Names are never resolved for this.
+/// Whether a `NO_PROXY` entry matches the host. Host names are not resolved.
 fn matches(entry: &str, host: &str, port: u16) -> bool {
     if entry == "*" {
         return true;

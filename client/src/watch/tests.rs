@@ -131,20 +131,20 @@ async fn a_watch_survives() {
         (
             "an error is told and then the watch goes on",
             vec![ok(LIST), (500, "oops".into()), ok(&line("ADDED", "11"))],
-            "restarted with 1, error: the server answered 500 Internal Server Error: oops, applied \"11\"",
+            "restarted with 1, error: the server responded with 500 Internal Server Error: oops, applied \"11\"",
             "list, 10, 10",
         ),
         (
             "a line that is no event is told",
             vec![ok(LIST), ok("what?\n"), ok(&line("ADDED", "11"))],
-            "restarted with 1, error: the answer of the server cannot be read; \
+            "restarted with 1, error: cannot decode the server's response; \
              is this a Kubernetes API?, applied \"11\"",
             "list, 10, 10",
         ),
         (
             "a failed list is made again",
             vec![(403, "no".into()), ok(LIST)],
-            "error: the server answered 403 Forbidden: no, restarted with 1",
+            "error: the server responded with 403 Forbidden: no, restarted with 1",
             "list, list",
         ),
     ];

@@ -1,5 +1,5 @@
-//! The cluster's account with an authority: created once, and kept in a Secret of `kube-system` with the fields
-//! `key` (PKCS #8), `account` (its URL) and `terms` (directory and contact). Older servers read the same fields.
+//! The cluster's ACME account. It is created once and stored in a Secret in `kube-system` with the fields `key` (PKCS
+//! #8), `account` (its URL) and `terms` (directory and contact). Older servers read the same fields.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,7 +15,7 @@ use super::transport::builder;
 
 const NAME: &str = "skiff-acme-account";
 
-/// The Secret's content.
+/// Content of the account Secret.
 struct Saved {
     directory: String,
     contact: String,
@@ -23,12 +23,12 @@ struct Saved {
     key: Vec<u8>,
 }
 
-/// The authority that the saved account is with, which is the last one that was ordered from.
+/// Directory URL of the saved account, which identifies the ACME server last ordered from.
 pub(super) fn directory(state: &State) -> Option<String> {
     Some(saved(state)?.directory)
 }
 
-/// The saved account if it is with the configured authority, or else a new one.
+/// Opens the saved account if it belongs to the configured ACME server; otherwise registers a new one.
 pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, Failure> {
     let saved = saved(&store.state()).filter(|saved| saved.directory == settings.directory);
     let Some(Saved {
@@ -43,7 +43,7 @@ pub(super) async fn open(store: &Store, settings: &Settings) -> Result<Account, 
     if contact == settings.contact.as_deref().unwrap_or_default() {
         return Ok(account);
     }
-    // Not a new account, if possible: an external account binding may be good only once.
+    // Prefer updating the account to creating one: an external account binding may be single-use.
     let updated = account
         .update_contacts(settings.contact.as_deref().as_slice())
         .await;

@@ -1,4 +1,4 @@
-//! What renewal needs to know about an issued certificate.
+//! Parses the fields of an issued certificate that renewal needs.
 
 use std::time::Duration;
 
@@ -12,19 +12,19 @@ use skiff_api::Millis;
 use skiff_engine::plan::Stored;
 use x509_parser::time::ASN1Time;
 
-/// The first certificate of a chain.
+/// The leaf certificate of a chain.
 pub(super) struct Certificate {
     pub(super) not_before: Millis,
     pub(super) not_after: Millis,
-    /// Its name in requests for renewal information; `None` without an authority key identifier.
+    /// Identifier for renewal information requests; `None` without an authority key identifier.
     pub(super) id: Option<CertificateIdentifier<'static>>,
     pub(super) public_key: Vec<u8>,
-    /// Evenly distributed over certificates, and fixed for each.
+    /// Jitter derived from the certificate's hash: uniformly distributed, and stable for a given certificate.
     pub(super) random: u8,
 }
 
 impl Certificate {
-    /// Reads a chain in PEM.
+    /// Parses the leaf of a PEM chain.
     pub(super) fn parse(chain: &[u8]) -> Option<Self> {
         let der = CertificateDer::from_pem_slice(chain).ok()?;
         let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
@@ -39,7 +39,7 @@ impl Certificate {
         })
     }
 
-    /// Reads the one in a Secret.
+    /// Parses the certificate stored in a Secret.
     pub(super) fn of(stored: &Stored) -> Option<Self> {
         Self::parse(&STANDARD.decode(&stored.chain).ok()?)
     }

@@ -1,4 +1,4 @@
-//! Why there is no certificate. Each failure becomes an Event, so it names the cause and the remedy.
+//! Errors of certificate orders. Each becomes an Event, so its message names the cause and the remedy.
 
 use std::time::Duration;
 
@@ -7,21 +7,23 @@ use instant_acme::{Error, Problem};
 /// A failed step of an order.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
-    /// The authority was not asked.
+    /// Skiff refused the request without contacting the ACME server.
     #[error("{0}")]
     Refused(String),
     #[error("ConfigMap skiff-acme in kube-system: {0}")]
     Settings(String),
-    #[error("no gateway is running that could answer the authority's challenge")]
+    #[error("no gateway is running to serve the ACME challenge")]
     NoGateway,
     #[error(transparent)]
     Transient(Transient),
-    /// The authority answered with a problem document that a retry would not change.
-    #[error("the authority refuses: {}", describe(.0))]
+    /// The ACME server returned a problem document, and a retry would not help.
+    #[error("the ACME server rejected the request: {}", describe(.0))]
     Rejected(Problem),
-    #[error("the authority could not validate {host}: {why}")]
+    #[error("the ACME server could not validate {host}: {why}")]
     Validation { host: String, why: String },
-    #[error("the authority does not offer this challenge for {0}; set another challenge")]
+    #[error(
+        "the ACME server does not offer this challenge type for {0}; configure another challenge"
+    )]
     NoChallenge(String),
     #[error("the order timed out")]
     TimedOut,
@@ -31,7 +33,7 @@ pub(super) enum Failure {
     Other(String),
 }
 
-/// A request that may succeed later: a broken connection, a 5xx or a 429.
+/// A failure that a retry may fix: a broken connection, a 5xx or a 429.
 #[derive(Debug, thiserror::Error)]
 #[error("{why}")]
 pub(super) struct Transient {
@@ -42,7 +44,7 @@ pub(super) struct Transient {
 }
 
 impl Failure {
-    /// Whether the authority answered with this type of problem (RFC 8555, 6.7).
+    /// Whether the ACME server returned a problem of type `kind` (RFC 8555, 6.7).
     pub(super) fn is(&self, kind: &str) -> bool {
         matches!(self, Self::Rejected(problem) if is(problem, kind))
     }
@@ -53,7 +55,7 @@ fn is(problem: &Problem, kind: &str) -> bool {
     found.strip_prefix("urn:ietf:params:acme:error:") == Some(kind)
 }
 
-/// A problem with its subproblems, in one line.
+/// Formats a problem and its subproblems on one line.
 pub(super) fn describe(problem: &Problem) -> String {
     let parts = problem.subproblems.iter().map(|part| &part.detail);
     let details = [&problem.detail].into_iter().chain(parts).flatten();
@@ -68,13 +70,19 @@ pub(super) fn describe(problem: &Problem) -> String {
 }
 
 impl From<Error> for Failure {
-    #[expect(clippy::wildcard_enum_match_arm, reason = "not our enum")]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the enum belongs to another crate"
+    )]
     fn from(error: Error) -> Self {
         match error {
-            // The library has tried other nonces already; a busy authority drops many.
+            // The library has already retried with other nonces; a busy ACME server drops many of them.
             Error::Api(problem) if is(&problem, "badNonce") => Self::Transient(Transient {
                 url: String::new(),
-                why: format!("the authority refuses: {}", describe(&problem)),
+                why: format!(
+                    "the ACME server rejected the request: {}",
+                    describe(&problem)
+                ),
                 is_rate_limit: false,
                 retry_after: None,
             }),
@@ -84,7 +92,9 @@ impl From<Error> for Failure {
                 Err(other) => Self::Other(other.to_string()),
             },
             Error::Timeout(_) => Self::TimedOut,
-            Error::Json(why) => Self::Other(format!("the authority's answer is not ACME: {why}")),
+            Error::Json(why) => {
+                Self::Other(format!("invalid response from the ACME server: {why}"))
+            }
             other => Self::Other(other.to_string()),
         }
     }

@@ -19,44 +19,44 @@ use super::schedule::Retries;
 use super::settings::Settings;
 use crate::network::gateways::{Gateways, Posted};
 
-/// The longest that one attempt may take: other orders wait for it.
+/// Timeout of one attempt. Other orders wait while it runs.
 const ATTEMPT_MAX: Duration = Duration::from_secs(180);
 
-/// How an order's status is polled, unless the authority sends `Retry-After`.
+/// Polling policy for an order's status, used unless the ACME server sends `Retry-After`.
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(ATTEMPT_MAX);
 
-/// An order that the authority may have issued a certificate for. It is kept from one attempt to the next until the
-/// certificate is stored, because authorities issue only a few certificates for the same hosts in a week.
+/// An order for which a certificate may already have been issued. It is kept across attempts until the certificate is
+/// stored, because CAs issue only a few certificates per week for the same hosts.
 pub(super) struct Finalized {
     pub(super) directory: String,
     url: String,
     pub(super) key: KeyPair,
 }
 
-/// What is ordered, and from whom.
+/// The hosts to order a certificate for, and the ACME server to order from.
 pub(super) struct Request<'a> {
     pub(super) store: &'a Store,
     pub(super) gateways: &'a Gateways,
     pub(super) settings: &'a Settings,
     pub(super) hosts: &'a BTreeSet<String>,
-    /// The certificate that the new one succeeds (RFC 9773, 5).
+    /// The certificate that the new one replaces (RFC 9773, 5).
     pub(super) replaces: Option<CertificateIdentifier<'static>>,
 }
 
-/// What the passes of one attempt share.
+/// State shared by the passes of one attempt.
 struct Attempt<'a> {
     request: Request<'a>,
     finalized: &'a mut Option<Finalized>,
     account: Option<Account>,
     /// The URL of the order that this attempt created.
     url: Option<String>,
-    /// Gateways answer the challenges until this is dropped.
+    /// Gateways serve the challenge responses until this guard is dropped.
     posted: Option<Posted>,
-    /// Whether the authority has denied knowing the saved account.
+    /// Whether the ACME server reported that the saved account does not exist.
     is_account_lost: bool,
 }
 
-/// Gets a certificate chain in PEM; its key is then in `finalized`.
+/// Obtains a PEM certificate chain. On success its private key is in `finalized`.
 pub(super) async fn order(
     request: Request<'_>,
     finalized: &mut Option<Finalized>,
@@ -81,7 +81,7 @@ pub(super) async fn order(
                     sleep(delay).await;
                     continue;
                 }
-                // Some authorities answer 500 to a `replaces` that they do not know.
+                // Some ACME servers return 500 for an unknown `replaces` value.
                 let may_be_replaces = failed.retry_after.is_none() && !failed.is_rate_limit;
                 if !(may_be_replaces && attempt.drop_replaces()) {
                     return Err(Failure::Transient(failed));
@@ -92,7 +92,7 @@ pub(super) async fn order(
             }
             Err(Failure::Rejected(_) | Failure::Other(_)) if attempt.drop_replaces() => {}
             Err(why @ (Failure::Rejected(_) | Failure::Other(_))) if attempt.is_resumed() => {
-                // Refused in two attempts: the next one starts a new order.
+                // The order was rejected in two attempts, so the next attempt starts a new one.
                 *attempt.finalized = None;
                 return Err(why);
             }
@@ -102,14 +102,14 @@ pub(super) async fn order(
 }
 
 impl Attempt<'_> {
-    /// If the order could not be created with `replaces`, has the next pass try without. The certificate may be of
-    /// another account or replaced already, or the authority may not support it.
+    /// If creating the order failed, removes `replaces` for the next pass and returns whether it was set. The old
+    /// certificate may belong to another account or be replaced already, or the ACME server may not support the field.
     fn drop_replaces(&mut self) -> bool {
         let is_creating = self.account.is_some() && self.url.is_none() && self.finalized.is_none();
         is_creating && self.request.replaces.take().is_some()
     }
 
-    /// Whether it works on the order of an earlier attempt.
+    /// Whether this attempt is resuming the order of an earlier attempt.
     fn is_resumed(&self) -> bool {
         self.account.is_some() && self.url.is_none() && self.finalized.is_some()
     }
@@ -156,7 +156,7 @@ impl Attempt<'_> {
                         return Ok(order);
                     }
                 }
-                // It has expired, or is of another account.
+                // The order has expired or belongs to another account.
                 Err(Failure::Rejected(_) | Failure::Other(_)) => {}
                 Err(why) => return Err(why),
             }
@@ -173,7 +173,7 @@ impl Attempt<'_> {
         Ok(order)
     }
 
-    /// Gives the gateways the answers, and then asks the authority to validate.
+    /// Sends the challenge responses to the gateways, then asks the ACME server to validate them.
     async fn start_challenges(&mut self, order: &mut Order) -> Result<(), Failure> {
         let kind = &self.request.settings.challenge;
         let mut answers = Vec::new();
@@ -209,7 +209,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Sends the certificate signing request. Its key is kept first: the response may be lost.
+    /// Sends the certificate signing request. The key is saved in `finalized` first, because the response may be lost.
     async fn finalize(&mut self, order: &mut Order) -> Result<(), Failure> {
         let failed = |why| Failure::Other(format!("cannot create a signing request: {why}"));
         let key = match self.finalized.take() {
@@ -229,7 +229,7 @@ impl Attempt<'_> {
     }
 }
 
-/// Why an order has become invalid. Its challenges know more than the order itself.
+/// Finds out why an order is invalid. The errors of its challenges are more specific than the order's own.
 async fn why_invalid(account: &Account, url: &str) -> Result<Failure, Failure> {
     // Fetched again, because an order caches its authorizations.
     let mut order = account.order(url.to_owned()).await?;

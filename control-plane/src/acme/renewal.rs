@@ -1,5 +1,5 @@
-//! Renewal information (ARI, RFC 9773): asks the authority when each certificate should be renewed, and records that
-//! on its Secret. This is how a certificate that is being revoked gets replaced in time.
+//! ACME Renewal Information (ARI, RFC 9773): asks the ACME server when each certificate should be renewed and records
+//! the time on its Secret. This replaces a certificate in time when the CA is about to revoke it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::schedule::{self, CHECK_AFTER_FAILURE, DAY};
 use super::settings::{self, Revision, Settings};
 use super::transport::builder;
 
-/// When the authority is next asked about each Secret. A new leader asks about all of them.
+/// Time of the next renewal information request for each Secret. A new leader checks all Secrets.
 #[derive(Default)]
 pub(super) struct Checks {
     next: BTreeMap<Key, Instant>,
@@ -24,13 +24,14 @@ pub(super) struct Checks {
 }
 
 impl Checks {
-    /// Notes that a Secret has a new certificate.
+    /// Schedules the first check of a newly issued certificate.
     pub(super) fn issued(&mut self, secret: &Key, certificate: &Certificate) {
         let first = Instant::now() + schedule::first_check(certificate);
         self.next.insert(secret.clone(), first);
     }
 
-    /// Forgets Secrets that are gone or due, and all of them if the settings have changed.
+    /// Drops the entries of Secrets that were deleted or are due for renewal. Drops all entries if the settings
+    /// changed.
     pub(super) fn follow(&mut self, store: &Store, current: &[Stored]) {
         let settings = settings::revision(&store.state());
         let mut before = std::mem::take(&mut self.next);
@@ -40,7 +41,7 @@ impl Checks {
         }
     }
 
-    /// Asks about one certificate whose turn it is, so that orders never wait for long.
+    /// Checks at most one certificate that is due for a check, so that orders are not delayed for long.
     pub(super) async fn check_one(&mut self, store: &Store, current: &[Stored]) {
         let is_due = |stored: &&Stored| {
             let next = self.next.get(stored.secret.key());
@@ -58,14 +59,14 @@ impl Checks {
     }
 }
 
-/// Records the authority's suggestion, and returns the time until the next request.
+/// Fetches and records the suggested renewal time. Returns the delay until the next check.
 async fn check(store: &Store, stored: &Stored) -> Result<Duration, Failure> {
     let settings = Settings::read(&store.state())?;
     let certificate = Certificate::of(stored);
     let Some((Some(id), certificate)) = certificate.map(|one| (one.id.clone(), one)) else {
         return Ok(DAY);
     };
-    // The request is not signed, but the library sends it only for an account. Any key will do.
+    // The request is unsigned, but the library requires an account to send it. Any key works.
     let (_, key) = instant_acme::Key::generate_pkcs8()?;
     let anonymous = builder(&settings)?.from_parts(String::new(), key, settings.directory.clone());
     let (info, retry_after) = match anonymous.await?.renewal_info(&id).await {
@@ -75,10 +76,11 @@ async fn check(store: &Store, stored: &Stored) -> Result<Duration, Failure> {
     let window = [info.suggested_window.start, info.suggested_window.end];
     let [start, end] = window.map(|at| Millis(at.unix_timestamp().saturating_mul(1000)));
     let renew_at = schedule::suggested_renewal(&certificate, (start, end));
-    let renew_at = renew_at.ok_or_else(|| Failure::Other("the window is empty".to_owned()))?;
+    let renew_at = renew_at
+        .ok_or_else(|| Failure::Other("the suggested renewal window is empty".to_owned()))?;
     if let Some(write) = stored.with_renewal(renew_at) {
         let (secret, explanation) = (stored.secret.key(), info.explanation_url);
-        tracing::info!(%secret, %renew_at, explanation, "the authority suggests a renewal time");
+        tracing::info!(%secret, %renew_at, explanation, "the ACME server suggests a renewal time");
         if !super::write(store, |_, _| Some(write.clone())).await {
             return Err(Failure::NotStored);
         }

@@ -1,4 +1,4 @@
-//! When to retry a request, when to order again after a failure, and when to renew. Pure.
+//! Pure functions that decide when to retry a request, when to repeat a failed order, and when to renew a certificate.
 
 use std::time::Duration;
 
@@ -11,23 +11,23 @@ const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// How often one request is sent within an order. Other orders wait meanwhile.
+/// Maximum attempts of one request within an order. Other orders wait meanwhile.
 const TRIES_MAX: u32 = 4;
-/// The longest `Retry-After` that is waited for within an order. A longer one postpones the order.
+/// Longest `Retry-After` to wait for within an order. A longer one postpones the order.
 const WAIT_MAX: Duration = MINUTE;
 
-/// The pause after a first failed order; it doubles with each further one. Authorities allow five failures for a
-/// host in an hour.
+/// Backoff after the first failed order; it doubles with each further failure. CAs allow five failures per host per
+/// hour.
 const PAUSE_FIRST: Duration = Duration::from_secs(300);
-/// The longest pause without a valid certificate: a host whose DNS record is fixed at last gets one the same day.
+/// Maximum backoff while there is no valid certificate, so that a host gets one on the day its DNS record is fixed.
 const PAUSE_MAX: Duration = Duration::from_secs(12 * 3600);
 
-/// The time between two requests for renewal information, unless the authority names one (RFC 9773, 4.3.3).
+/// Interval between renewal information requests, unless the ACME server specifies one (RFC 9773, 4.3.3).
 pub(super) const CHECK_DEFAULT: Duration = Duration::from_secs(6 * 3600);
-/// The same after a request that failed.
+/// Delay before a failed renewal information request is retried.
 pub(super) const CHECK_AFTER_FAILURE: Duration = HOUR;
 
-/// The failures in a row of one request within an order.
+/// Counts the consecutive failures of one request within an order.
 #[derive(Default)]
 pub(super) struct Retries {
     url: String,
@@ -35,7 +35,7 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// How long to wait before the request is sent again; `None` to give up.
+    /// Returns the delay before the request is retried, or `None` to give up.
     pub(super) fn delay(&mut self, failed: &Transient) -> Option<Duration> {
         if self.url != failed.url {
             (self.url, self.failures) = (failed.url.clone(), 0);
@@ -47,8 +47,8 @@ impl Retries {
     }
 }
 
-/// The pause after a failed order that follows `earlier` failed ones. `remaining` is the life that the certificate in
-/// use has left: a quarter of it at most is spent waiting, unless the authority demands more.
+/// Backoff after a failed order that was preceded by `earlier` failures. `remaining` is the remaining validity of the
+/// current certificate. The backoff is at most a quarter of it, unless the ACME server demands more.
 pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duration {
     let longest = match remaining.is_zero() {
         true => PAUSE_MAX,
@@ -69,15 +69,15 @@ pub(super) fn pause(earlier: u32, why: &Failure, remaining: Duration) -> Duratio
     }
 }
 
-/// When a new certificate is renewed if the authority suggests nothing: after two thirds of its life.
+/// Renewal time if the ACME server suggests none: after two thirds of the certificate's lifetime.
 pub(super) fn default_renewal(certificate: &Certificate, now: Millis) -> Millis {
     let due = certificate.not_before.after(certificate.lifetime() / 3 * 2);
-    // Backdating or a wrong clock must not make orders follow each other without a pause.
+    // Prevents back-to-back orders if the certificate is backdated or the clock is wrong.
     due.max(now.after(MINUTE))
 }
 
-/// When a certificate is renewed within the authority's window (RFC 9773, 4.2); `None` if the window is invalid.
-/// The time is random but fixed for a certificate, so that the same window causes no further write.
+/// Picks a renewal time within the suggested window (RFC 9773, 4.2); `None` if the window is invalid. The time is
+/// random but stable per certificate, so an unchanged window causes no write.
 pub(super) fn suggested_renewal(
     certificate: &Certificate,
     (start, end): (Millis, Millis),
@@ -87,13 +87,13 @@ pub(super) fn suggested_renewal(
     (start < end).then(|| start.after(offset).min(latest))
 }
 
-/// How long after its issue a certificate's renewal information is first requested. Not at once: an authority whose
-/// windows all lie in the past would have it renewed without end.
+/// Delay between issuance and the first renewal information request. Without it, an ACME server that only suggests past
+/// windows would cause an endless renewal loop.
 pub(super) fn first_check(certificate: &Certificate) -> Duration {
     (certificate.lifetime() / 10).clamp(MINUTE, CHECK_DEFAULT)
 }
 
-/// The time until the next request for renewal information, given the authority's `Retry-After`.
+/// Delay until the next renewal information request, given the response's `Retry-After`.
 pub(super) fn next_check(retry_after: Duration) -> Duration {
     retry_after.clamp(MINUTE, DAY)
 }

@@ -1,5 +1,4 @@
-//! Which authority certificates come from: the ConfigMap `skiff-acme` in `kube-system`, which only
-//! administrators write.
+//! ACME settings, read from the ConfigMap `skiff-acme` in `kube-system`. Only administrators can write it.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
@@ -15,18 +14,18 @@ use super::failure::Failure;
 pub(super) const NAMESPACE: &str = "kube-system";
 const NAME: &str = "skiff-acme";
 
-/// The key that names the Secret with an external account binding (RFC 8555, 7.3.4).
+/// ConfigMap key that names the Secret holding an external account binding (RFC 8555, 7.3.4).
 const EXTERNAL_ACCOUNT: &str = "externalAccountSecret";
 
-/// The ConfigMap's content, checked.
+/// The validated content of the ConfigMap.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    /// The authority's directory URL.
+    /// Directory URL of the ACME server.
     pub(super) directory: String,
     /// The account's contact: `mailto:…`.
     pub(super) contact: Option<String>,
     pub(super) challenge: ChallengeType,
-    /// The CAs of the authority's own certificate.
+    /// Root CAs for verifying the ACME server's TLS certificate.
     pub(super) roots: RootCertStore,
     external_account: Option<Key>,
 }
@@ -40,17 +39,17 @@ pub(super) fn revision(state: &State) -> Revision {
     objects.map(|object| Some(object?.revision().0))
 }
 
-/// The configured authority, if there is a valid one. Cheaper than [`Settings::read`].
+/// The configured directory URL, if it is valid. Cheaper than [`Settings::read`].
 pub(super) fn directory(state: &State) -> Option<String> {
     read_directory(&config(state)?.to_value()).ok()
 }
 
 impl Settings {
     pub(super) fn read(state: &State) -> Result<Self, Failure> {
-        let config = config(state).ok_or_else(|| invalid("there is none"))?;
+        let config = config(state).ok_or_else(|| invalid("not found"))?;
         let config = config.to_value();
         if text(&config, "termsOfServiceAgreed") != Some("true") {
-            let why = "termsOfServiceAgreed must be \"true\": the authority wants you to agree to its terms";
+            let why = "termsOfServiceAgreed must be \"true\" to accept the CA's terms of service";
             return Err(invalid(why));
         }
         let challenge = match text(&config, "challenge") {
@@ -72,7 +71,7 @@ impl Settings {
         })
     }
 
-    /// The binding for a new account, if one is configured.
+    /// The external account binding for a new account, if one is configured.
     pub(super) fn external_account(
         &self,
         state: &State,
@@ -89,7 +88,7 @@ impl Settings {
         };
         let both = field("keyID").zip(field("hmacKey"));
         let (id, hmac) = both.ok_or_else(|| wrong("needs the keys keyID and hmacKey"))?;
-        // Authorities hand it out in either alphabet of base64, with or without padding.
+        // CAs issue the key in either base64 alphabet, with or without padding.
         let hmac = hmac
             .trim_end_matches('=')
             .replace('+', "-")
@@ -100,7 +99,7 @@ impl Settings {
     }
 }
 
-/// A value of a Secret, decoded.
+/// Returns the decoded value of a Secret's key.
 pub(super) fn secret_field(secret: &Value, name: &str) -> Option<Vec<u8>> {
     let encoded = secret.get("data")?.get(name)?.as_str()?;
     STANDARD.decode(encoded).ok()
@@ -131,11 +130,12 @@ fn read_directory(config: &Value) -> Result<String, Failure> {
     Ok(directory.to_owned())
 }
 
-/// A private authority's own, or those that this machine trusts.
+/// The CAs from `ca.crt` if it is set, otherwise the machine's trust store.
 fn roots(own: Option<&str>) -> Result<RootCertStore, Failure> {
     let roots = crate::https::roots(own).ok_or_else(|| invalid("ca.crt is not valid PEM"))?;
     if roots.is_empty() {
-        let why = "this server trusts no certificates: install ca-certificates, or set ca.crt";
+        let why =
+            "this server has no trusted root certificates: install ca-certificates, or set ca.crt";
         return Err(invalid(why));
     }
     Ok(roots)

@@ -1,5 +1,5 @@
-//! The HTTP client behind `instant-acme`: our own dialer, with the authority's CAs and the proxy variables. It turns
-//! failures that are worth a retry into [`Transient`], and keeps from the library what it would panic on.
+//! HTTP client for `instant-acme`, using the configured root CAs and the proxy environment variables. It turns
+//! retryable failures into [`Transient`] and filters out responses that would make the library panic.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -20,12 +20,12 @@ use super::schedule::CHECK_DEFAULT;
 use super::settings::Settings;
 use crate::https::Https;
 
-/// The longest `Retry-After` that is believed: Let's Encrypt's limits are per week.
+/// Upper limit on `Retry-After`. Let's Encrypt's rate limits are per week.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
 struct Transport(Https);
 
-/// The library's entry point for the configured authority.
+/// Returns an `instant-acme` account builder that uses this transport.
 pub(super) fn builder(settings: &Settings) -> Result<AccountBuilder, Failure> {
     let https = Https::new(settings.roots.clone());
     let https = https.map_err(|why| Failure::Other(format!("cannot set up TLS: {why}")))?;
@@ -59,7 +59,7 @@ impl HttpClient for Transport {
     }
 }
 
-/// Passes on the responses that the library handles well.
+/// Turns responses that the library would mishandle into errors, and normalizes `Retry-After` on the others.
 fn check(
     method: &Method,
     url: String,
@@ -73,7 +73,7 @@ fn check(
         let problem = serde_json::from_slice::<Problem>(response.body()).ok();
         let problem = problem.filter(|problem| problem.r#type.is_some());
         let detail = problem.as_ref().map(|one| format!(": {}", describe(one)));
-        let why = format!("{url} answers {status}{}", detail.unwrap_or_default());
+        let why = format!("{url} returned {status}{}", detail.unwrap_or_default());
         let is_rate_limit = status == StatusCode::TOO_MANY_REQUESTS;
         if is_rate_limit || status.is_server_error() {
             return Err(Error::Other(Box::new(Transient {
@@ -94,7 +94,7 @@ fn check(
             format!("{url} has an invalid newNonce URL").into(),
         ));
     }
-    // The library rejects renewal information without the header.
+    // The library rejects renewal information that has no `Retry-After` header.
     if let Some(delay) = retry_after.or((method == Method::GET).then_some(CHECK_DEFAULT)) {
         let seconds = delay.as_secs().into();
         response.headers_mut().insert(RETRY_AFTER, seconds);
@@ -102,7 +102,7 @@ fn check(
     Ok(response)
 }
 
-/// Seconds, or a date (RFC 9110, 10.2.3).
+/// Parses `Retry-After`, which is a number of seconds or a date (RFC 9110, 10.2.3).
 fn parse_retry_after(text: &str, now: Millis) -> Option<Duration> {
     let delay = match text.trim().parse() {
         Ok(seconds) => Duration::from_secs(seconds),
@@ -137,12 +137,12 @@ mod tests {
         let date = "Thu, 01 Jan 1970 00:01:00 GMT";
         let huge = &u64::MAX.to_string();
         let cases = [
-            (Method::POST, 503, "5", busy, "retry Some(5s): URL answers 503 Service Unavailable: busy (rateLimited)"),
-            (Method::HEAD, 429, date, "", "retry Some(60s): URL answers 429 Too Many Requests"),
-            (Method::GET, 502, "soon", "<html>", "retry None: URL answers 502 Bad Gateway"),
+            (Method::POST, 503, "5", busy, "retry Some(5s): URL returned 503 Service Unavailable: busy (rateLimited)"),
+            (Method::HEAD, 429, date, "", "retry Some(60s): URL returned 429 Too Many Requests"),
+            (Method::GET, 502, "soon", "<html>", "retry None: URL returned 502 Bad Gateway"),
             (Method::POST, 400, "", busy, "passed None"),
-            (Method::POST, 403, "", "<html>", "URL answers 403 Forbidden"),
-            (Method::GET, 301, "", "", "URL answers 301 Moved Permanently"),
+            (Method::POST, 403, "", "<html>", "URL returned 403 Forbidden"),
+            (Method::GET, 301, "", "", "URL returned 301 Moved Permanently"),
             (Method::POST, 200, huge, "{}", "passed Some(\"604800\")"),
             (Method::GET, 200, "", "{}", "passed Some(\"21600\")"),
             (Method::GET, 200, "", r#"{"newNonce": "a b"}"#, "URL has an invalid newNonce URL"),

@@ -1,15 +1,15 @@
-//! Which fields of an object an update has changed: their paths, never their values. Pure.
+//! Computes the paths of the fields that an update changed. It never reports their values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 use skiff_api::Object;
 
-/// Paths that are named.
+/// Maximum number of paths to report.
 const PATHS_MAX: usize = 8;
-/// Levels that are compared: each one reads its part of the object again.
+/// Maximum depth to compare. Each level parses its part of the object again.
 const DEPTH_MAX: usize = 8;
-/// What changes along with other fields.
+/// Fields that are ignored because they change as a side effect of other changes.
 const BOOKKEEPING: [&str; 4] = [
     ".metadata.resourceVersion",
     ".metadata.generation",
@@ -17,7 +17,7 @@ const BOOKKEEPING: [&str; 4] = [
     ".metadata.annotations.kubectl.kubernetes.io/last-applied-configuration",
 ];
 
-/// `spec.replicas, metadata.labels.app`.
+/// Lists the changed fields, for example `spec.replicas, metadata.labels.app`.
 pub(super) fn fields(old: &Object, new: &Object) -> String {
     let [old, new] = [old, new].map(Object::to_json);
     let [old, new] = [&old, &new].map(|json| str::from_utf8(json).unwrap_or(""));
@@ -44,7 +44,7 @@ fn compare([old, new]: [&str; 2], path: &str, depth: usize, found: &mut Vec<Stri
     }
 }
 
-/// The fields of a map or the items of a list, by their step in a path.
+/// The fields of a JSON object or the items of an array, keyed by path segment.
 fn parts(json: &str) -> Option<BTreeMap<String, &RawValue>> {
     if json.starts_with('[') {
         let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;

@@ -1,4 +1,4 @@
-//! The lines of a finished request: `audit.k8s.io/v1` Events, one for each object that it changes.
+//! Formats a finished request as `audit.k8s.io/v1` Events, one for each object that it changed.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,13 +13,13 @@ use super::policy::{self, Level};
 use super::{Record, difference};
 use crate::auth::Identity;
 
-/// The code of a request whose client has left before the answer, as nginx has it. It may have been carried out.
+/// nginx's status code for a client that disconnected before the response. The request may still have taken effect.
 pub(super) const CLIENT_LEFT: u16 = 499;
-/// The annotation with the fields that an update has changed.
+/// Annotation that lists the fields an update changed.
 pub(super) const CHANGED: &str = "skiff.io/changed";
-/// The remark of a request that only tries.
+/// Status message of a dry-run request.
 pub(crate) const DRY_RUN: &str = "dry run";
-/// What a client chooses is cut at so many characters.
+/// Client-supplied text is truncated to this many characters.
 const TEXT_MAX: usize = 1024;
 
 #[derive(Serialize)]
@@ -85,7 +85,7 @@ impl<'a> From<&'a Identity> for User<'a> {
 }
 
 impl Record {
-    /// Writes the request's lines, once.
+    /// Logs the request, unless it was logged already.
     pub(super) fn finish(&mut self, code: u16) {
         if std::mem::replace(&mut self.is_done, true) {
             return;
@@ -159,7 +159,7 @@ impl Record {
         self.log(code).append(&event);
     }
 
-    /// The URI of an exec has its command, so all of it is kept.
+    /// The URI to log. An authorized exec is not truncated, because its URI contains the command.
     fn uri_of(&self, action: &Action<'_>) -> &str {
         let uri = self.uri.path_and_query().map_or("", |all| all.as_str());
         if self.is_allowed && action.subresource == "exec" {
@@ -169,7 +169,8 @@ impl Record {
         }
     }
 
-    /// A deletion of many that is refused halfway may have deleted some.
+    /// Selects the log. A collection delete that was rejected partway goes to the main log, because it may have deleted
+    /// objects.
     fn log(&self, code: u16) -> &std::sync::Arc<super::Log> {
         let is_refused = (400..CLIENT_LEFT).contains(&code) && self.changes.len() < 2;
         if self.is_allowed && !is_refused {
@@ -192,7 +193,7 @@ impl<'a> Reference<'a> {
     }
 }
 
-/// The beginning of a long text.
+/// Truncates text to `TEXT_MAX` characters.
 pub(super) fn cut(text: &str) -> &str {
     if text.len() <= TEXT_MAX {
         return text;

@@ -1,4 +1,4 @@
-//! One rotated file of lines. They gather in memory for a moment, and are written off the async threads.
+//! A rotated log file. Lines are buffered briefly in memory and written on a blocking thread.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -12,11 +12,11 @@ use tokio::runtime::Handle;
 
 use super::AuditConfig;
 
-/// How long lines gather. A server that is killed loses those.
+/// How long lines are buffered. They are lost if the server is killed in that time.
 const GATHER: Duration = Duration::from_millis(10);
-/// The wait after the disk has refused them.
+/// Delay before a failed write is retried.
 const RETRY: Duration = Duration::from_secs(5);
-/// Bytes that wait for a slow or full disk. Further lines are counted and dropped.
+/// Buffer limit in bytes, for a slow or full disk. Further lines are counted and dropped.
 const WAITING_MAX: usize = 8 << 20;
 
 pub(super) struct Log {
@@ -46,7 +46,7 @@ impl Log {
         })
     }
 
-    /// Adds a line.
+    /// Queues a line for writing.
     pub(super) fn append(self: &Arc<Self>, line: &impl Serialize) {
         let mut waiting = lock(&self.waiting);
         if waiting.lines.len() > WAITING_MAX
@@ -80,7 +80,7 @@ impl Log {
         }
     }
 
-    /// Writes what waits; returns whether the disk has taken it. Blocks.
+    /// Writes the buffered lines and returns whether that succeeded. Blocks.
     pub(super) fn flush(&self) -> bool {
         let _disk = lock(&self.disk);
         let lines = std::mem::take(&mut lock(&self.waiting).lines);
@@ -97,7 +97,7 @@ impl Log {
         drop(waiting);
         let file = self.path.display();
         if dropped > 0 {
-            tracing::error!(%file, dropped, "lines of the audit log are lost");
+            tracing::error!(%file, dropped, "audit log lines were dropped");
         }
         written
             .inspect_err(
@@ -120,7 +120,7 @@ impl Log {
             .append(true)
             .create(true)
             .open(&self.path)?;
-        // Half a line would spoil the next one.
+        // Truncate after a failure, because a partial line would corrupt the next one.
         file.write_all(lines)
             .inspect_err(|_| drop(file.set_len(size)))
     }
@@ -138,7 +138,7 @@ impl Log {
         Ok(())
     }
 
-    /// `audit.log`, `audit.log.1`.
+    /// Path of the file that was rotated `age` times: `audit.log`, `audit.log.1` and so on.
     fn name(&self, age: u32) -> PathBuf {
         if age == 0 {
             self.path.clone()
@@ -147,7 +147,7 @@ impl Log {
         }
     }
 
-    /// All files with all lines so far, the oldest first. Blocks.
+    /// Flushes the buffer and opens all log files, oldest first. Blocks.
     pub(super) fn open(&self) -> Vec<File> {
         self.flush();
         let _disk = lock(&self.disk);

@@ -1,5 +1,5 @@
-//! Who has changed an object, from the audit logs of all servers: each has written while it led.
-//! It takes the right to `get` the object's subresource `history`.
+//! Serves the change history of an object from the audit logs of all servers, since each logged the writes made while
+//! it was leader. The caller needs `get` permission on the object's `history` subresource.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader};
@@ -26,24 +26,24 @@ use crate::http::query::Query;
 use crate::http::reply;
 use crate::join::Failure;
 
-/// One server's own part.
+/// Route that returns only the changes logged by this server.
 const OWN: &str = "/skiff/v1/servers/history";
-/// The parameters, named as the fields of `objectRef`.
+/// Query parameters, named after the fields of `objectRef`.
 const FIELDS: [&str; 4] = ["apiGroup", "resource", "namespace", "name"];
-/// The newest changes that one server tells of.
+/// Maximum number of changes that one server returns; the newest are kept.
 const CHANGES_MAX: usize = 200;
-/// How long another server may take.
+/// Timeout for querying another server.
 const WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 struct History {
     cluster: Cluster,
     audit: Arc<Audit>,
-    /// One search at a time: it reads all files.
+    /// Allows one search at a time, because a search reads all log files.
     turn: Arc<Mutex<()>>,
 }
 
-/// The routes.
+/// Routes for the cluster-wide and the per-server history.
 pub(crate) fn router(cluster: Cluster, audit: Arc<Audit>) -> Router {
     Router::new()
         .route("/skiff/v1/history", get(of_all))

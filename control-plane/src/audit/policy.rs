@@ -1,4 +1,5 @@
-//! Which requests are recorded: by the first matching rule of an `audit.k8s.io/v1` Policy, or by default.
+//! Decides which requests are audited, by the first matching rule of an `audit.k8s.io/v1` Policy or by the default
+//! rules.
 
 use std::path::Path;
 
@@ -29,7 +30,7 @@ pub(super) struct Policy {
     rules: Vec<Rule>,
 }
 
-/// The stages that are never recorded, and so may be omitted.
+/// Stages that Skiff never records, which are therefore accepted in `omitStages`.
 #[derive(Deserialize)]
 enum Stage {
     RequestReceived,
@@ -37,7 +38,7 @@ enum Stage {
     Panic,
 }
 
-/// An empty list matches everything.
+/// A policy rule. An empty list matches everything.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Rule {
@@ -67,17 +68,18 @@ struct Resources {
 }
 
 impl Policy {
-    /// Reads a file of YAML.
+    /// Reads and validates a YAML policy file.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let wrong =
-            |why: &dyn std::fmt::Display| format!("the audit policy {}: {why}", path.display());
+        let wrong = |why: &dyn std::fmt::Display| format!("audit policy {}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|err| wrong(&err))?;
         let policy: Self = serde_yaml::from_str(&text).map_err(|err| wrong(&err))?;
         if policy.api_version != "audit.k8s.io/v1"
             || policy.kind != "Policy"
             || policy.rules.is_empty()
         {
-            return Err(wrong(&"it must be an audit.k8s.io/v1 Policy with rules"));
+            return Err(wrong(
+                &"must be an audit.k8s.io/v1 Policy with at least one rule",
+            ));
         }
         Ok(policy)
     }
@@ -132,7 +134,8 @@ fn any<T>(list: &[T], matches: impl FnMut(&T) -> bool) -> bool {
     list.is_empty() || list.iter().any(matches)
 }
 
-/// Without a policy: denials, backups and changes. What machines write all the time would push the rest out.
+/// Default rules: record denials, backups and changes. Frequent automated writes (leases, events, status from nodes)
+/// are skipped, because they would rotate everything else out.
 pub(super) fn default_level(user: &Identity, action: &Action<'_>, code: u16) -> Level {
     let is_recorded = match (action.verb, action.resource, action.path) {
         _ if matches!(code, 401 | 403) => true,

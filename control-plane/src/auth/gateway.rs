@@ -1,32 +1,31 @@
-//! What a node may do for its gateway, once an administrator has approved that by a label of its Node:
-//! read the certificates and passwords that Ingresses name, and write events about Ingresses.
+//! Extra permissions of a node that an administrator has labeled as an approved gateway: reading the TLS and basic-auth
+//! Secrets that Ingresses reference, and writing Events about Ingresses.
 
 use serde_json::Value;
 use skiff_api::gateway::{APPROVED, PASSWORDS, login_secret};
 use skiff_api::{Key, Kind, Object};
 use skiff_engine::State;
 
-/// The type of Secrets that hold certificates.
+/// Secret type for TLS certificates.
 const TLS: &str = "kubernetes.io/tls";
 
-/// The type of Secrets that say nothing of what they hold.
+/// Secret type for arbitrary data.
 const OPAQUE: &str = "Opaque";
 
-/// Whether an administrator lets the node run a gateway. No node can set that label.
+/// Whether the node has the gateway approval label. Nodes cannot set that label themselves.
 pub(super) fn is_approved(node: &str, state: &State) -> bool {
     let node = state.get(&Key::cluster(Kind::Node, node));
     node.is_some_and(|node| node.meta().labels.get(APPROVED) == Some("true"))
 }
 
-/// Whether a Secret is one that a gateway needs for an Ingress: a certificate that clients are shown, or
-/// passwords that they are asked for.
+/// Whether an Ingress references the Secret as its TLS certificate or for its basic-auth passwords.
 pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
     let Some(secret) = state.get(&Key::new(Kind::Secret, namespace, name)) else {
         return false;
     };
     let secret = secret.to_value();
     let has_type = |wanted| secret.get("type").is_some_and(|of| of == wanted);
-    // The field keeps Secrets apart that somebody names who only wants to see them.
+    // Require the passwords key, so that referencing an arbitrary Secret from an Ingress does not expose it.
     let has_passwords = has_type(OPAQUE)
         && secret
             .get("data")
@@ -40,7 +39,7 @@ pub(super) fn is_served(namespace: &str, name: &str, state: &State) -> bool {
     ingresses.any(is_needed)
 }
 
-/// Whether an Ingress shows a certificate to its clients.
+/// Whether the Ingress lists this Secret under `spec.tls`.
 fn shows(ingress: &Value, certificate: &str) -> bool {
     let entries = ingress.pointer("/spec/tls").and_then(Value::as_array);
     let mut entries = entries.into_iter().flatten();
@@ -51,7 +50,7 @@ fn shows(ingress: &Value, certificate: &str) -> bool {
     })
 }
 
-/// The Secret with the passwords that an Ingress asks its clients for.
+/// Name of the Ingress's basic-auth Secret.
 fn asks<'a>(ingress: &'a Value, namespace: &str) -> Option<&'a str> {
     let annotations = ingress.pointer("/metadata/annotations")?;
     login_secret(namespace, |name| annotations.get(name)?.as_str())

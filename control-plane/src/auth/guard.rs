@@ -1,5 +1,4 @@
-//! Puts the question before the handlers: a request that may not be made reaches none of them, and its
-//! body is not read.
+//! Authorization middleware. A denied request reaches no handler, and its body is not read.
 
 use axum::Router;
 use axum::extract::{Request, State as Shared};
@@ -13,10 +12,10 @@ use super::{What, Who, authorize, paths};
 use crate::audit::Entry;
 use crate::http::reply::{self, Refused, retry_after};
 
-/// Seconds after which a server without a leader may be asked again.
+/// `Retry-After` for requests that fail because there is no leader.
 const RETRY_SECONDS: u32 = 1;
 
-/// Lets only those through to a router's paths whom [`authorize`] allows it.
+/// Makes every route of the router subject to [`authorize`].
 pub(crate) fn guard(router: Router, store: Store) -> Router {
     router.route_layer(from_fn_with_state(store, ask))
 }
@@ -37,23 +36,23 @@ async fn ask(Shared(store): Shared<Store>, request: Request, next: Next) -> Resp
     }
 }
 
-/// Asks [`authorize`]. A server that does not lead asks again with the newest state before it refuses:
-/// a node may have heard of its pod from another server.
+/// Calls [`authorize`]. Before denying, a follower retries with the latest state, because a node may have learned of
+/// its pod from a more up-to-date server.
 ///
 /// # Errors
-/// What [`authorize`] says; 503 if that depends on a leader and there is none.
+/// The error of [`authorize`], or 503 if the latest state is needed and there is no leader.
 pub(crate) async fn permit(store: &Store, who: &Who<'_>, what: &What<'_>) -> Result<(), Refused> {
-    // Anybody can make up a token, and the newest state is asked of the other servers.
+    // Reading the latest state involves other servers, so anonymous callers may trigger it only on join routes.
     if who.identity.is_none() && !paths::takes_token(what) {
         return Ok(authorize(who, what, &store.state())?);
     }
     with_newest(store, |state| Ok(authorize(who, what, state)?)).await
 }
 
-/// Decides by this server's state; by the newest state before a server refuses that does not lead.
+/// Runs `decide` on the local state. If that fails on a follower, runs it again on the latest committed state.
 ///
 /// # Errors
-/// The refusal; 503 if there is no leader to ask.
+/// The error of `decide`, or 503 if there is no leader.
 pub(crate) async fn with_newest<T>(
     store: &Store,
     decide: impl Fn(&State) -> Result<T, Refused>,

@@ -1,8 +1,7 @@
-//! What a node may do: the whole list. `docs/security.md` shows it to whoever runs a cluster, and a
-//! test compares the two.
+//! The complete list of a node's permissions. A test checks that `docs/security.md` matches it.
 //!
-//! A node is a guest. It writes its own Node, which the servers made when it joined, the status of its own pods and events about them; it
-//! reads what its pods' specs name, and what all nodes must know for pods to reach each other.
+//! Nodes are untrusted. A node may write its own Node (created by the servers when it joined), the status of its own
+//! pods, and Events about them. It may read the objects that its pods reference, and those that pod networking needs.
 
 mod own;
 
@@ -18,12 +17,12 @@ use skiff_engine::{State, service_account, volume};
 use super::{Attributes, Change, Origin, gateway};
 use crate::succession;
 
-/// Whether a node may make a request about objects, as far as the head of the request tells.
+/// Whether a node may make a resource request, judging by the request's attributes alone.
 pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let reads = matches!(what.verb, "get" | "list" | "watch");
     let writes = matches!(what.verb, "update" | "patch");
     match (what.kind, what.subresource) {
-        // The way to another node's pods is every node's business.
+        // Every node needs the routes to other nodes' pods.
         (Kind::Node, None) if reads => true,
         (Kind::Node, None | Some(Subresource::Status)) => writes && what.name == Some(node),
         (Kind::Pod, None) => match what.verb {
@@ -41,7 +40,7 @@ pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool 
         (Kind::PersistentVolumeClaim | Kind::PersistentVolume, None) => {
             what.verb == "get" && mounts(node, what, state)
         }
-        // Which event it is, the change tells.
+        // The Event's content is checked later, with the change.
         (Kind::Event, None) => what.verb == "create" || writes,
         (
             Kind::Namespace
@@ -56,7 +55,7 @@ pub(super) fn may_ask(node: &str, what: &Attributes<'_>, state: &State) -> bool 
     }
 }
 
-/// Why a node may not make a change; `None` if it may.
+/// Returns the reason why a node may not make a change, or `None` if it may.
 pub(super) fn refusal(
     node: &str,
     origin: Option<Origin>,
@@ -77,7 +76,7 @@ pub(super) fn refusal(
             own::pod(node, pod).and_then(|()| own::ending(node, pod))
         }
         (_, Change::Create(_) | Change::Update(..) | Change::Delete(_)) => {
-            Err(format!("node {node:?} is not allowed to write it"))
+            Err(format!("node {node:?} is not allowed to write this object"))
         }
     };
     let written = match change {
@@ -87,7 +86,8 @@ pub(super) fn refusal(
     allowed.and(written).err()
 }
 
-/// Why a node may not have a token: it is for one of its pods, and for an audience that the pod asks for.
+/// Returns the reason why a node may not get a token, if any. The token must be bound to one of the node's pods and
+/// have an audience that the pod requests.
 pub(super) fn token_refusal(
     node: &str,
     bound: Option<&Object>,
@@ -95,7 +95,7 @@ pub(super) fn token_refusal(
 ) -> Option<String> {
     let Some(pod) = bound.filter(|pod| is_on(node, pod)).map(Object::to_value) else {
         return Some(format!(
-            "node {node:?} gets only tokens that are bound to its own pods"
+            "node {node:?} can only request tokens that are bound to its own pods"
         ));
     };
     let sources = items(&pod, "/spec/volumes")
@@ -106,10 +106,10 @@ pub(super) fn token_refusal(
     let mut wanted = projected.map(|token| text(token, "/audience")).chain(usual);
     let is_wanted = wanted
         .any(|audience| audiences == [audience] || (audience.is_empty() && audiences.is_empty()));
-    (!is_wanted).then(|| "the pod asks for no token with this audience".to_owned())
+    (!is_wanted).then(|| "the pod does not request a token with this audience".to_owned())
 }
 
-/// The node's pods in the namespace of a request.
+/// The node's pods in the request's namespace.
 fn pods_in<'a>(
     node: &'a str,
     what: &Attributes<'a>,
@@ -121,8 +121,8 @@ fn pods_in<'a>(
         .filter(move |pod| namespace == Some(&pod.key().namespace))
 }
 
-/// Whether the pod asked about is bound to the node, or does not exist: then there is nothing to
-/// protect and the agent learns that it is gone.
+/// Whether the requested pod is bound to the node or does not exist. A missing pod is allowed so that the agent gets a
+/// 404 and learns that it was deleted.
 fn runs_here(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let key = Key::new(
         Kind::Pod,
@@ -155,7 +155,7 @@ fn needs(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     for_pods() || (gateway::is_approved(node, state) && gateway::is_served(namespace, name, state))
 }
 
-/// Whether one of the node's pods names the claim, or the claim that the volume is bound to.
+/// Whether one of the node's pods uses the requested claim, or a claim bound to the requested volume.
 fn mounts(node: &str, what: &Attributes<'_>, state: &State) -> bool {
     let asked = Key::new(
         what.kind,

@@ -1,6 +1,6 @@
-//! Who may ask for what is no object: Skiff's own paths under `/skiff/v1/`, and what the API tells of
-//! itself. One of Skiff's that is not in the table is refused, whoever asks. Roles grant the others only: many
-//! a role for monitoring may read every non-resource URL, and must not get a backup by that.
+//! Authorization of non-resource paths: Skiff's own routes under `/skiff/v1/`, health checks and API discovery. A Skiff
+//! route that is missing from the table is denied to everyone. RBAC never grants Skiff's routes, because monitoring
+//! roles often allow all non-resource URLs and must not be able to download a backup.
 
 use skiff_api::{Reason, Status};
 use skiff_engine::State;
@@ -9,32 +9,32 @@ use skiff_engine::rbac::Action;
 use super::{Identity, What, Who, gateway, unauthorized};
 use crate::token::Usage;
 
-/// Who may ask for a path.
+/// The callers that are allowed on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum For {
-    /// Whoever reaches the port.
+    /// Anyone, including anonymous callers.
     Everybody,
-    /// Whoever shows a join token for this.
+    /// Callers with a valid join token for this usage.
     Holder(Usage),
-    /// Whoever has shown who they are.
+    /// All authenticated callers.
     Known,
-    /// Those who are no node. The handler asks their roles.
+    /// All authenticated callers except nodes. The handler checks RBAC.
     Users,
-    /// Administrators: whoever may do everything with all objects.
+    /// Administrators: callers with every permission on every resource.
     Admins,
-    /// Servers, and administrators.
+    /// Servers and administrators.
     Servers,
-    /// Nodes, and administrators.
+    /// Nodes and administrators.
     Nodes,
     /// Servers, nodes and administrators.
     Members,
-    /// Nodes whose gateway an administrator has approved, and administrators.
+    /// Nodes approved as gateways, and administrators.
     Gateways,
 }
 
 use For::{Admins, Everybody, Gateways, Holder, Known, Members, Nodes, Servers, Users};
 
-/// Method, path, who. A `*` at the end of a path stands for any rest. HEAD counts as GET.
+/// Rows of method, path and allowed callers. A trailing `*` matches any suffix. HEAD counts as GET.
 pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("GET", "/livez", Everybody),
     ("GET", "/readyz", Everybody),
@@ -75,7 +75,7 @@ pub(super) const PATHS: &[(&str, &str, For)] = &[
     ("POST", "/skiff/v1/cluster/token", Admins),
     ("GET", "/skiff/v1/cluster/ca", Admins),
     ("POST", "/skiff/v1/cluster/ca", Admins),
-    // A leader that is removed hands over, and asks the next one to remove it.
+    // Open to servers: a leader that is being removed transfers leadership and forwards the removal to the new leader.
     ("POST", "/skiff/v1/cluster/remove", Servers),
     ("POST", "/skiff/v1/cluster/promote", Admins),
     ("POST", "/skiff/v1/cluster/transfer", Admins),
@@ -120,7 +120,7 @@ pub(super) fn authorize(
     Err(Status::failure(Reason::Forbidden, why))
 }
 
-/// Whether a join token can lead to what is asked for.
+/// Whether the request is for a route that accepts a join token.
 pub(super) fn takes_token(what: &What<'_>) -> bool {
     let What::Path { method, path } = *what else {
         return false;
@@ -141,14 +141,14 @@ fn find(method: &str, path: &str) -> Option<For> {
 
 fn holds(who: &Who<'_>, usage: Usage, state: &State) -> Result<(), Status> {
     let token = who.token.as_ref().ok_or_else(|| {
-        let why = "joining needs a token: Authorization: Bearer TOKEN";
+        let why = "joining requires a token: Authorization: Bearer TOKEN";
         Status::failure(Reason::Unauthorized, why)
     })?;
     token.verify(usage, state, who.now)
 }
 
 impl For {
-    /// Whether somebody with a certificate may ask.
+    /// Whether this group includes the authenticated caller.
     fn includes(self, who: &Identity, state: &State) -> bool {
         let is_node = who.node().is_some();
         let listed = match self {

@@ -271,7 +271,7 @@ fn a_token_is_for_joining_as_what_it_names() {
             "a server",
             "/skiff/v1/servers/join",
             0,
-            Some("a server cannot join"),
+            Some("not valid for a server"),
         ),
         ("anything else", "/skiff/v1/renew", 0, Some("Unauthorized")),
     ];

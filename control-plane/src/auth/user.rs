@@ -1,4 +1,4 @@
-//! What users and ServiceAccounts may do: what roles grant, and some changes take more than the right to write.
+//! Authorization of users and ServiceAccounts: RBAC, plus extra checks on changes that need more than write permission.
 
 use skiff_api::json::text;
 use skiff_api::{Key, Kind, Object, Reason, Status};
@@ -8,7 +8,7 @@ use skiff_engine::rbac::{Action, Policy, escalation};
 
 use super::{Change, Identity};
 
-/// Refuses an action that no role grants, in Kubernetes' words.
+/// Denies an action that no role grants, with Kubernetes' message.
 pub(super) fn demand(
     who: &Identity,
     namespace: &str,
@@ -48,11 +48,11 @@ pub(super) fn demand(
     Err(status)
 }
 
-/// Refuses a change by which its writer would gain or give rights.
+/// Denies a change that would escalate the privileges of the caller or of another user.
 pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Result<(), Status> {
     let key = change.key();
     if is_the_servers(key) && !who.may("", &Action::ANY, state) {
-        let why = "the cluster keeps its own keys and settings under this name: it takes the role cluster-admin";
+        let why = "this name is reserved for the cluster's own keys and settings; changing it requires the cluster-admin role";
         return Err(Status::forbidden(key.kind, &key.name, why));
     }
     let (old, new) = match change {
@@ -67,7 +67,7 @@ pub(super) fn change(who: &Identity, change: Change<'_>, state: &State) -> Resul
     }
 }
 
-/// Whether the servers believe what an object says: join tokens, users, members, CAs, settings.
+/// Whether the object holds data that the servers trust: join tokens, users, members, CAs or settings.
 fn is_the_servers(key: &Key) -> bool {
     matches!(key.kind, Kind::ConfigMap | Kind::Secret)
         && &*key.namespace == "kube-system"
@@ -76,7 +76,7 @@ fn is_the_servers(key: &Key) -> bool {
             .any(|start| key.name.starts_with(start))
 }
 
-/// A verdict takes the right to `approve` for the signer, a certificate the right to `sign`.
+/// Approving or denying a request needs the `approve` permission on its signer; setting its certificate needs `sign`.
 fn signing(who: &Identity, old: &Object, new: &Object, state: &State) -> Result<(), Status> {
     let (old, new) = (old.to_value(), new.to_value());
     let signer = text(&old, "/spec/signerName");

@@ -1,4 +1,4 @@
-//! Tokens of ServiceAccounts, with Kubernetes' claims. The cluster's CA signs them, and nothing is stored.
+//! ServiceAccount tokens with Kubernetes' claims. They are signed by the cluster's CA and are not stored.
 
 use serde_json::{Value, json};
 use skiff_api::json::text;
@@ -10,14 +10,14 @@ use super::jwt::{self, Jwt, PublicKey};
 use crate::auth::Identity;
 use crate::pki::{Authorities, Ca};
 
-/// The issuer of the tokens, and the audience of those that name none.
+/// The token issuer, which is also the default audience.
 pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
-/// The audiences that mean the API.
+/// The audiences that identify the API server.
 pub(crate) const AUDIENCES: [&str; 2] = [ISSUER, "https://kubernetes.default.svc"];
-/// The kinds that a token can end with, beside its account.
+/// Kinds that a token can be bound to, in addition to its ServiceAccount.
 pub(crate) const BINDABLE: [Kind; 3] = [Kind::Pod, Kind::Secret, Kind::Node];
 
-/// What a new token says.
+/// The claims of a new token.
 pub(crate) struct Claims<'a> {
     pub(crate) account: &'a Object,
     pub(crate) bound: Option<&'a Object>,
@@ -26,7 +26,7 @@ pub(crate) struct Claims<'a> {
 }
 
 impl Claims<'_> {
-    /// The token; `None` if the CA's key is not of P-256.
+    /// Signs the token; `None` if the CA's key is not a P-256 key.
     pub(crate) fn sign(&self, ca: &Ca, now: Millis) -> Option<String> {
         let Key {
             namespace, name, ..
@@ -53,7 +53,7 @@ impl Claims<'_> {
     }
 }
 
-/// Who an account is.
+/// The identity of a ServiceAccount.
 pub(super) fn identity(namespace: &str, name: &str) -> Identity {
     let groups = [
         "system:serviceaccounts",
@@ -62,15 +62,15 @@ pub(super) fn identity(namespace: &str, name: &str) -> Identity {
     Identity::authenticated(&service_account::user(namespace, name), groups)
 }
 
-/// What a token proves while its objects exist.
+/// Verifies the token's issuer and signature. The credential is valid only while its bound objects exist.
 pub(super) fn verify(jwt: &Jwt<'_>, authorities: &Authorities) -> Result<Credential, String> {
     if jwt.text("iss") != Some(ISSUER) {
-        return Err("this server does not know its issuer".to_owned());
+        return Err("unknown issuer".to_owned());
     }
     let signer = authorities
         .public_keys()
         .find(|key| jwt.is_signed_by(&PublicKey::P256(key.clone())));
-    let signer = signer.ok_or("no CA of this cluster has signed it")?;
+    let signer = signer.ok_or("not signed by a CA of this cluster")?;
     let namespace = text(&jwt.claims, "/kubernetes.io/namespace");
     let claim = |kind: Kind, field: &str| {
         text(

@@ -1,4 +1,4 @@
-//! What a credential proves, and when it ends.
+//! Verified credentials: their identity, expiry and revocation, and a cache for them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,23 +12,23 @@ use super::unauthorized;
 use crate::auth::Identity;
 use crate::http::reply::Refused;
 
-/// Bytes of tokens that are remembered as verified: a signature costs more than the rest of a request.
+/// Cache size limit, in bytes of tokens. Verifying a signature costs more than the rest of a request.
 const KNOWN_BYTES_MAX: usize = 4 << 20;
-/// A token outlives the deletion of its object by this much, as in Kubernetes.
+/// How long a token stays valid after the deletion time of its bound object, as in Kubernetes.
 const DELETION_LEEWAY: Duration = Duration::from_secs(60);
 
-/// What a token or a user's certificate proves, and for how long.
+/// A verified token or user certificate.
 #[derive(Debug)]
 pub(crate) struct Credential {
     pub(crate) identity: Identity,
     pub(super) uid: String,
     pub(super) extra: BTreeMap<String, Vec<String>>,
     pub(super) until: Option<Millis>,
-    /// The objects that it ends with.
+    /// The bound objects. Deleting any of them revokes the credential.
     pub(super) bound: Vec<(Key, Uid)>,
-    /// The public key of the CA that has signed a token.
+    /// Public key of the CA that signed the token.
     pub(super) signer: Option<Vec<u8>>,
-    /// Sent to the client with every response.
+    /// A warning sent to the client with every response.
     pub(super) warning: Option<&'static str>,
 }
 
@@ -59,12 +59,12 @@ impl Credential {
             .collect()
     }
 
-    /// Whether its time is over.
+    /// Whether the credential has expired at `now`.
     pub(crate) fn has_expired(&self, now: Millis) -> bool {
         self.until.is_some_and(|until| until <= now)
     }
 
-    /// The object whose end has revoked it.
+    /// The bound object whose deletion revoked the credential, if any.
     pub(super) fn revoked_by(&self, state: &State, now: Millis) -> Option<&Key> {
         let lives = |object: &Object, uid: &Uid| {
             let meta = object.meta();
@@ -80,11 +80,11 @@ impl Credential {
         gone.map(|(key, _)| key)
     }
 
-    /// Refuses one that has expired or was revoked.
+    /// Rejects an expired or revoked credential.
     pub(super) fn check(&self, state: &State, now: Millis) -> Result<(), Refused> {
         let why = match self.revoked_by(state, now) {
             _ if self.has_expired(now) => "the credential has expired".to_owned(),
-            Some(key) => format!("the credential was revoked: {key} is gone"),
+            Some(key) => format!("the credential was revoked: {key} was deleted"),
             None => return Ok(()),
         };
         Err(unauthorized(&format!(
@@ -94,7 +94,7 @@ impl Credential {
     }
 }
 
-/// Credentials that were read before, each with the version of what it was read from, and the size of their keys.
+/// Cache of verified credentials, each with the version of its source, plus the total size of the cache keys.
 #[derive(Default)]
 pub(super) struct Known(Mutex<(HashMap<Box<str>, Versioned>, usize)>);
 

@@ -1,4 +1,4 @@
-//! Requests as somebody else: `kubectl --as`. Each header takes the right to `impersonate` its value.
+//! Impersonation (`kubectl --as`). The caller needs the `impersonate` permission for the value of each header.
 
 use std::collections::BTreeMap;
 
@@ -16,12 +16,12 @@ use crate::http::reply::{Refused, refuse};
 const PREFIX: &str = "impersonate-";
 const GROUP: &str = "authentication.k8s.io";
 
-/// Whether a request asks for an answer as somebody else.
+/// Whether the request has any impersonation header.
 pub(super) fn is_asked(headers: &HeaderMap) -> bool {
     headers.keys().any(|name| name.as_str().starts_with(PREFIX))
 }
 
-/// Whom a request wants to act as.
+/// The identity that a request wants to impersonate.
 #[derive(Default)]
 pub(super) struct Wanted<'a> {
     user: &'a str,
@@ -31,7 +31,7 @@ pub(super) struct Wanted<'a> {
 }
 
 impl<'a> Wanted<'a> {
-    /// Reads the headers; 400 for one that cannot be read, and without a user.
+    /// Parses the headers. Fails with 400 if one is invalid or the user is missing.
     pub(super) fn read(headers: &'a HeaderMap) -> Result<Self, Refused> {
         let mut wanted = Self::default();
         for (name, value) in headers {
@@ -73,7 +73,7 @@ impl<'a> Wanted<'a> {
         })
     }
 
-    /// Refuses with 403 whoever may not be all of this.
+    /// Fails with 403 unless `real` may impersonate the user, groups, UID and extras.
     pub(super) fn check(&self, real: &Identity, state: &State) -> Result<(), Refused> {
         let demand =
             |namespace: &str, group: &str, resource: &str, subresource: &str, name: &str| {
@@ -101,7 +101,7 @@ impl<'a> Wanted<'a> {
         Ok(())
     }
 
-    /// Who that is.
+    /// The credential of the impersonated user.
     pub(super) fn credential(&self) -> Credential {
         let groups = self.groups.iter().copied();
         let identity = match self.account() {

@@ -1,5 +1,5 @@
-//! The leader's loop for what takes the CA's key: certificates for approved requests, tokens for Secrets of the
-//! type `kubernetes.io/service-account-token`. It also removes what has expired.
+//! Leader loop that signs with the CA's key: certificates for approved CertificateSigningRequests, and tokens for
+//! Secrets of type `kubernetes.io/service-account-token`. It also deletes expired requests and user records.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::pki::{Authorities, Pki};
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
-/// Runs until it is dropped.
+/// Runs the issuer until the future is dropped.
 pub(crate) async fn run(store: Store, hub: WatchHub, pki: Arc<Pki>) {
     let mut succession = pki.follow_authorities();
     loop {
@@ -34,7 +34,7 @@ pub(crate) async fn run(store: Store, hub: WatchHub, pki: Arc<Pki>) {
     }
 }
 
-/// Looks at everything, then at each change, until a watch ends.
+/// Reconciles all objects, then each change, until a watch ends.
 async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Option<()> {
     let state = store.state();
     let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
@@ -47,7 +47,7 @@ async fn follow(store: &Store, hub: &WatchHub, authorities: &Authorities) -> Opt
         .list(Kind::CertificateSigningRequest, None)
         .chain(state.list(Kind::Secret, None));
     let mut writes = plan(all, &state, authorities);
-    // A new leader may not have followed a change of the CA yet.
+    // Skip the sweep if this new leader has not yet loaded the latest CA rotation step.
     if crate::succession::Succession::read(&state)
         .is_none_or(|told| told.step <= authorities.step())
     {
@@ -88,7 +88,8 @@ fn plan<'a>(
     writes.collect()
 }
 
-/// Fills a Secret with a token that lasts as long as it does. It goes with its account.
+/// Fills a Secret with a token that is valid as long as the Secret exists. Deletes the Secret if its ServiceAccount was
+/// deleted.
 fn token_secret(
     secret: &Object,
     state: &State,
@@ -113,7 +114,7 @@ fn token_secret(
     if !uid.is_empty() && account.is_none_or(|account| account.meta().uid.as_str() != uid) {
         return Some(Write::remove(secret));
     }
-    // A new token would be revoked at once, and be made again without end.
+    // Skip objects that are being deleted: a new token would be revoked at once and reissued in an endless loop.
     let account = account.filter(|account| {
         [secret, account]
             .iter()

@@ -1,4 +1,4 @@
-//! JSON Web Tokens in compact form (RFC 7519), signed with RS256 or ES256. The key decides the algorithm.
+//! JSON Web Tokens in compact form (RFC 7519), signed with RS256 or ES256. The key type determines the algorithm.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,10 +9,10 @@ use serde_json::Value;
 use skiff_api::Millis;
 use skiff_api::json::{text, texts};
 
-/// The longest token: enough for 700 groups with LDAP-style names.
+/// Token size limit: enough for 700 groups with LDAP-style names.
 pub(crate) const BYTES_MAX: usize = 64 << 10;
 
-/// A token, not verified yet.
+/// A parsed token that has not been verified yet.
 pub(super) struct Jwt<'a> {
     header: Value,
     pub(super) claims: Value,
@@ -23,7 +23,7 @@ pub(super) struct Jwt<'a> {
 /// A key that verifies tokens.
 pub(super) enum PublicKey {
     Rsa(RsaPublicKeyComponents<Vec<u8>>),
-    /// An uncompressed point of P-256.
+    /// An uncompressed P-256 point.
     P256(Vec<u8>),
 }
 
@@ -50,12 +50,13 @@ impl PublicKey {
     }
 }
 
-/// Whether a bearer token begins with a JSON object. Join tokens begin with hex digits.
+/// Whether a bearer token looks like a JWT, which starts with a base64-encoded JSON object. Join tokens start with hex
+/// digits.
 pub(super) fn may_be(token: &str) -> bool {
     token.starts_with("ey") || token.starts_with("ew")
 }
 
-/// Makes a token; `None` if signing fails.
+/// Encodes and signs a token; `None` if signing fails.
 pub(super) fn sign<S: AsRef<[u8]>>(
     header: &Value,
     claims: &Value,
@@ -98,12 +99,12 @@ impl<'a> Jwt<'a> {
         verified.is_ok() && self.header.get("crit").is_none()
     }
 
-    /// A claim that is a text.
+    /// Returns a string claim.
     pub(super) fn text(&self, claim: &str) -> Option<&str> {
         self.claims.get(claim)?.as_str()
     }
 
-    /// A claim that is a text or a list of them.
+    /// Returns a claim that is a string or a list of strings.
     pub(super) fn texts(&self, claim: &str) -> Vec<&str> {
         let listed = self
             .claims
@@ -113,7 +114,7 @@ impl<'a> Jwt<'a> {
         listed.chain(self.text(claim)).collect()
     }
 
-    /// A claim that is a time.
+    /// Returns a timestamp claim.
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates")]
     pub(super) fn time(&self, claim: &str) -> Option<Millis> {
         Some(Millis((self.claims.get(claim)?.as_f64()? * 1000.0) as i64))

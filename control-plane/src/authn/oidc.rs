@@ -1,5 +1,5 @@
-//! ID tokens of an OpenID Connect issuer, with the settings of Kubernetes' `--oidc-…` flags. The issuer's keys are
-//! fetched when a token needs them, and stay in use while it cannot be reached.
+//! Verifies OpenID Connect ID tokens, configured like Kubernetes' `--oidc-…` flags. The issuer's keys are fetched on
+//! demand and stay in use while the issuer is unreachable.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,11 +18,11 @@ use super::{Credential, users};
 use crate::auth::Identity;
 use crate::https::{self, Https};
 
-/// Tokens with an unknown signature have the issuer asked at most so often: anybody can send one.
+/// Minimum interval between key fetches. Anyone can trigger a fetch by sending a token with an unknown signature.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// Keys are fetched anew at this age, so that a withdrawn one ends.
+/// Keys are fetched again at this age, so that withdrawn keys stop working.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(3600);
-/// How long the issuer may take.
+/// Timeout for fetching the keys.
 const FETCH_MAX: Duration = Duration::from_secs(5);
 /// How far the issuer's clock may be ahead.
 const SKEW_MAX: Duration = Duration::from_secs(60);
@@ -31,22 +31,22 @@ const GROUPS_OMITTED: &str = "the ID token refers to your groups instead of list
     does this above 200 groups), so role bindings for groups do not apply to you; have the issuer send only the \
     groups assigned to the application, or use app roles";
 
-/// Whose ID tokens a server accepts, and how it reads them.
+/// Which OIDC issuer the server trusts, and how claims map to users and groups.
 #[derive(Clone, Debug, Default)]
 pub struct OidcConfig {
-    /// The issuer's URL, exactly as its tokens have it.
+    /// The issuer's URL, exactly as in the tokens' `iss` claim.
     pub issuer: String,
     /// The audience that tokens must have.
     pub client_id: String,
-    /// The CAs of the issuer's certificate; by default those that this machine trusts.
+    /// CAs for verifying the issuer's TLS certificate. Defaults to the machine's trust store.
     pub ca_file: Option<PathBuf>,
     /// The claim with the user's name.
     pub username_claim: String,
-    /// What comes before that name; `-` for nothing. By default `ISSUER#`, unless the claim is `email`.
+    /// Prefix for user names; `-` for none. Defaults to `ISSUER#`, unless the claim is `email`.
     pub username_prefix: Option<String>,
     /// The claim with the user's groups.
     pub groups_claim: Option<String>,
-    /// What comes before each group.
+    /// Prefix for group names.
     pub groups_prefix: String,
     /// Claims that a token must have, with their values.
     pub required_claims: Vec<(String, String)>,
@@ -57,14 +57,14 @@ pub(crate) struct Oidc {
     config: OidcConfig,
     https: Https,
     keys: RwLock<Vec<PublicKey>>,
-    /// How often keys were fetched.
+    /// Number of successful key fetches.
     epoch: AtomicU64,
-    /// When the issuer was asked last. Held while it is asked.
+    /// Time of the last fetch. Locked during a fetch.
     asked: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Oidc {
-    /// Checks the settings. The issuer is not asked yet.
+    /// Validates the settings without contacting the issuer.
     pub(crate) fn new(config: OidcConfig) -> Result<Self, String> {
         if !config.issuer.starts_with("https://") {
             return Err("--oidc-issuer-url must begin with https://".to_owned());
@@ -74,9 +74,12 @@ impl Oidc {
             .as_ref()
             .map(std::fs::read_to_string)
             .transpose();
-        let own = own.map_err(|err| format!("read --oidc-ca-file: {err}"))?;
+        let own = own.map_err(|err| format!("cannot read --oidc-ca-file: {err}"))?;
         let roots = https::roots(own.as_deref()).filter(|roots| !roots.is_empty());
-        let roots = roots.ok_or("no CA to trust the OIDC issuer by: give --oidc-ca-file in PEM, or install ca-certificates")?;
+        let roots = roots.ok_or(
+            "no CA to verify the OIDC issuer with: pass a PEM file as --oidc-ca-file, or install \
+             ca-certificates",
+        )?;
         let https = Https::new(roots).map_err(|err| err.to_string())?;
         Ok(Self {
             config,
@@ -87,7 +90,8 @@ impl Oidc {
         })
     }
 
-    /// Grows whenever the keys may have changed. Old keys are fetched anew meanwhile.
+    /// Returns a counter that grows whenever the keys may have changed. Starts a background refresh if the keys are
+    /// old.
     pub(super) fn epoch(self: &Arc<Self>) -> u64 {
         if let Ok(mut asked) = self.asked.try_lock()
             && asked.is_some_and(|at| at.elapsed() > KEYS_AGE_MAX)
@@ -99,12 +103,12 @@ impl Oidc {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Whether a token says that it is of this issuer.
+    /// Whether the token's unverified `iss` claim names this issuer.
     pub(super) fn has_issued(&self, jwt: &Jwt<'_>) -> bool {
         jwt.text("iss") == Some(&self.config.issuer)
     }
 
-    /// What a token proves.
+    /// Verifies a token's signature and claims.
     pub(super) async fn verify(
         self: &Arc<Self>,
         jwt: &Jwt<'_>,
@@ -121,7 +125,7 @@ impl Oidc {
             self.refresh().await;
             if !is_signed() {
                 return Err(
-                    "no known key of the OIDC issuer has signed it with RS256 or ES256".to_owned(),
+                    "not signed with RS256 or ES256 by a known key of the OIDC issuer".to_owned(),
                 );
             }
         }
@@ -134,7 +138,7 @@ impl Oidc {
             return;
         }
         let this = Arc::clone(self);
-        // A task of its own: a client that hangs up does not end it.
+        // Fetch in a separate task, so that a client disconnect does not cancel it.
         let fetching = tokio::spawn(async move {
             match timeout(FETCH_MAX, this.fetch())
                 .await
@@ -160,7 +164,10 @@ impl Oidc {
             ))
             .await?;
         if text(&about, "/issuer") != issuer {
-            return Err(format!("it calls itself {:?}", text(&about, "/issuer")));
+            return Err(format!(
+                "the discovery document names a different issuer: {:?}",
+                text(&about, "/issuer")
+            ));
         }
         let set = self.get(text(&about, "/jwks_uri")).await?;
         Ok(items(&set, "/keys")
@@ -176,7 +183,7 @@ impl Oidc {
             .await
             .map_err(|why| why.0)?;
         if !answer.status().is_success() {
-            return Err(format!("{url} answers {}", answer.status()));
+            return Err(format!("{url} returned {}", answer.status()));
         }
         serde_json::from_slice(answer.body()).map_err(|err| format!("{url}: {err}"))
     }
@@ -197,7 +204,8 @@ impl OidcConfig {
         })
     }
 
-    /// The user of a token whose signature is verified. An issuer gives no name or group of the cluster's own.
+    /// Checks the claims of a token whose signature is verified and maps them to a user. Reserved user names are
+    /// rejected and reserved groups are dropped.
     fn read(&self, jwt: &Jwt<'_>, now: Millis) -> Result<Credential, String> {
         let is_email = self.username_claim == "email";
         let name = jwt.text(&self.username_claim).unwrap_or("");
@@ -220,7 +228,7 @@ impl OidcConfig {
             .iter()
             .map(|(claim, value)| (&**claim, jwt.text(claim) == Some(value)));
         if let Some((claim, _)) = checks.into_iter().chain(required).find(|(_, holds)| !holds) {
-            return Err(format!("its claim {claim:?} is missing or wrong"));
+            return Err(format!("the claim {claim:?} is missing or invalid"));
         }
         let user = match self.username_prefix.as_deref() {
             None if !is_email => format!("{}#{name}", self.issuer),

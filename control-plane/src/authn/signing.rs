@@ -1,4 +1,5 @@
-//! What becomes of a CertificateSigningRequest: a user's certificate once it is approved, and in time its end.
+//! Reconciles CertificateSigningRequests: issues a user certificate once a request is approved, and deletes old
+//! requests.
 
 use std::time::Duration;
 
@@ -15,13 +16,13 @@ use x509_parser::prelude::FromDer as _;
 use super::users;
 use crate::pki::Ca;
 
-/// The longest life of a certificate, as in Kubernetes.
+/// Maximum certificate lifetime, as in Kubernetes.
 const LIFE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-/// A request is removed so long after it was made or decided.
+/// A request is deleted this long after its creation or last decision.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 const USAGES: [&str; 3] = ["client auth", "digital signature", "key encipherment"];
 
-/// What is to be written for a request.
+/// Returns the write that signs, fails or deletes a request, if one is due.
 pub(super) fn plan(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<Write> {
     let draft = Draft::of(request);
     let mut conditions = items(&draft.value, "/status/conditions").to_vec();
@@ -66,14 +67,13 @@ pub(super) fn plan(request: &Object, ca: &Ca, stamper: &mut Stamper) -> Option<W
     }
 }
 
-/// The certificate in PEM, and its record.
+/// Signs the request. Returns the PEM certificate and its user record.
 fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object), String> {
-    const UNREADABLE: &str =
-        "spec.request is no PKCS #10 request in PEM with a valid signature and known extensions";
+    const UNREADABLE: &str = "spec.request must be a PKCS #10 request in PEM with a valid signature and only known extensions";
     let usages: Vec<&str> = texts(spec, "/usages").collect();
     if !usages.contains(&"client auth") || !usages.iter().all(|usage| USAGES.contains(usage)) {
         return Err(format!(
-            "spec.usages must have \"client auth\", and none but {USAGES:?}"
+            "spec.usages must include \"client auth\" and may only contain {USAGES:?}"
         ));
     }
     let pem = STANDARD
@@ -83,13 +83,13 @@ fn sign(spec: &Value, ca: &Ca, stamper: &mut Stamper) -> Result<(String, Object)
     let (_, request) =
         X509CertificationRequest::from_der(&block.contents).map_err(|_| UNREADABLE)?;
     let subject = &request.certification_request_info.subject;
-    // Tools show an approver one common name, and not all the same one.
+    // With several common names, tools differ in which one they show to the approver.
     let names: Vec<_> = subject
         .iter_common_name()
         .map(|name| name.as_str())
         .collect();
     let [Ok(user)] = names[..] else {
-        return Err("the subject must have one common name".to_owned());
+        return Err("the subject must have exactly one common name".to_owned());
     };
     let groups: Vec<&str> = subject
         .iter_organization()

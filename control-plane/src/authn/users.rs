@@ -1,5 +1,5 @@
-//! Users' certificates. The organisation of each names its record, a ConfigMap in `kube-system` with the user's
-//! groups. A certificate is valid while its record exists. Pure.
+//! Records of user certificates. A certificate's organization field names its record, a ConfigMap in `kube-system` that
+//! holds the user's groups. The certificate is valid only while the record exists. No I/O.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::pki::{ADMIN, Ca};
 
 const NAMESPACE: &str = "kube-system";
 const PREFIX: &str = "skiff-user-";
-/// The longest name of a user or a group, in bytes.
+/// Maximum length of a user or group name, in bytes.
 const NAME_MAX: usize = 512;
 
 /// The name of the record that a certificate depends on.
@@ -27,12 +27,12 @@ pub(super) fn record_of(shown: &Identity) -> Option<&str> {
         .filter(|name| name.starts_with(PREFIX))
 }
 
-/// Where a record is.
+/// Key of the record with this name.
 pub(super) fn key(name: &str) -> Key {
     Key::new(Kind::ConfigMap, NAMESPACE, name)
 }
 
-/// Refuses a name for a user or a group that is unreadable or the cluster's own.
+/// Rejects a user or group name that is malformed or reserved for the cluster.
 pub(crate) fn check_name(name: &str) -> Result<(), String> {
     if name.is_empty()
         || name.len() > NAME_MAX
@@ -40,7 +40,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
         || name.contains(char::is_control)
     {
         return Err(format!(
-            "a name has 1 to {NAME_MAX} bytes, no control characters and no space at its ends"
+            "a name must have 1 to {NAME_MAX} bytes, no control characters and no leading or trailing spaces"
         ));
     }
     if name.starts_with("system:") || [ADMIN, &Identity::server().user].contains(&name) {
@@ -51,7 +51,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// The record of a new certificate.
+/// Builds the record for a new certificate.
 pub(crate) fn record(
     user: &str,
     groups: &[&str],
@@ -77,7 +77,7 @@ pub(crate) fn record(
     .object()
 }
 
-/// What a record says.
+/// Parses a record into a credential.
 pub(super) fn read(record: &Object) -> Credential {
     let value = record.to_value();
     Credential {
@@ -91,7 +91,7 @@ pub(super) fn read(record: &Object) -> Credential {
     }
 }
 
-/// The writes that remove the records of certificates that have expired, or are of a CA that was replaced.
+/// Returns writes that delete the records of certificates that have expired or were signed by a retired CA.
 pub(super) fn sweep(state: &State, trusted: &[String], now: Millis) -> Vec<Write> {
     let records = state
         .list(Kind::ConfigMap, Some(NAMESPACE))

@@ -1,10 +1,8 @@
-//! A backup as bytes: eight letters and a format number, a section that says what it is, one with
-//! the keys if they were asked for, and then the state in the frames of `snapshot`, encrypted as
-//! `sealed` says. Backups from before have them as they are.
+//! The backup file format: 8 magic bytes, a format version, a header section, an optional section with the CA's keys,
+//! and the state as `snapshot` frames, encrypted as described in `sealed`. In format 1 the frames are unencrypted.
 //!
-//! A section is `length u32 | crc32 u32 | JSON`, little-endian. Every byte is under a checksum or
-//! has only one right value, and the last frame counts the objects: what was cut or changed is
-//! refused as a whole.
+//! A section is `length u32 | crc32 u32 | JSON`, little-endian. Every byte is checksummed or has only one valid value,
+//! and the last frame holds the object count, so a truncated or altered file is rejected as a whole.
 
 use std::fmt;
 use std::io;
@@ -20,41 +18,41 @@ use super::sealed::{self, Frames};
 
 const MAGIC: &[u8; 8] = b"skiffbak";
 const FORMAT: u32 = 2;
-/// The format of backups that are not encrypted.
+/// Format version of unencrypted backups.
 const FORMAT_PLAIN: u32 = 1;
 const INTRO_BYTES: usize = 12;
 const SECTION_HEAD_BYTES: usize = 8;
-/// Certificates and keys are a few kilobytes; more is not a section.
+/// Section size limit. Certificates and keys take only a few kilobytes.
 const SECTION_BYTES_MAX: usize = 64 << 10;
 
-/// What a backup says about itself.
+/// Metadata of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Header {
     /// The SHA-256 of the certificate of the cluster's CA, in hex.
     pub ca_hash: String,
-    /// When it was taken, by the server's clock, as RFC 3339.
+    /// When the backup was taken, by the server's clock, in RFC 3339 format.
     pub time: String,
-    /// Whether it holds the CA's certificate and key.
+    /// Whether the backup includes the CA's certificate and key.
     pub keys: bool,
-    /// What can be said of the state without its key; none if it is not encrypted.
+    /// Plaintext metadata of the encrypted state; `None` if the backup is unencrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sealed: Option<Sealed>,
 }
 
-/// What is known of a state that is encrypted.
+/// Metadata of an encrypted state that is readable without the key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Sealed {
-    /// Which of the CA's keys it takes, in hex.
+    /// Salt for deriving the encryption key from the CA's key, in hex.
     pub salt: String,
     /// The revision of the state.
     pub revision: u64,
-    /// How many objects there are.
+    /// The number of objects in the state.
     pub objects: u64,
 }
 
-/// The identity of a cluster: with it, the certificates of agents and users go on being valid.
+/// The cluster's CA. Restoring it keeps the certificates of agents and users valid.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Keys {
@@ -73,37 +71,41 @@ impl fmt::Debug for Keys {
 /// A backup that was read and verified.
 #[derive(Clone, Debug)]
 pub struct Backup {
-    /// What it says about itself.
+    /// The backup's metadata.
     pub header: Header,
     /// The CA, if it is in the file.
     pub keys: Option<Keys>,
-    /// The state and where it stands; none if it is encrypted and no key was given.
+    /// The state and its log position; `None` if it is encrypted and no key was given.
     pub at: Option<StateAt>,
     /// The length of the file.
     pub bytes: u64,
 }
 
-/// Why bytes are not a backup that can be used.
+/// Why a file cannot be used as a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// The first letters are others.
-    #[error("it is not a backup of skiff")]
+    /// The magic bytes do not match.
+    #[error("not a Skiff backup")]
     Foreign,
-    /// A later version wrote it.
-    #[error("it has format {0}, and this version of skiff reads formats up to {FORMAT}")]
+    /// The format version is unknown, for example because a newer Skiff wrote it.
+    #[error(
+        "the backup has format {0}, but this version of Skiff only reads formats up to {FORMAT}"
+    )]
     Format(u32),
-    /// A section's checksum or form is wrong.
+    /// A section has a wrong checksum or is malformed.
     #[error("the backup is damaged: {0} cannot be read; use another one")]
     Section(&'static str),
-    /// The CA's key is not the one that the backup was encrypted for.
-    #[error("the key of the cluster's CA does not open it: take the one of the cluster it is of")]
+    /// The backup was encrypted with a different CA key.
+    #[error(
+        "this CA key cannot decrypt the backup: use the key of the cluster that the backup was taken from"
+    )]
     Key,
-    /// The state's frames are damaged or not all there.
-    #[error("the backup is damaged or was cut off; use another one")]
+    /// The state's frames are damaged or incomplete.
+    #[error("the backup is damaged or truncated; use another one")]
     State(#[from] SnapshotError),
 }
 
-/// What stands before the state.
+/// Encodes everything that precedes the state: magic bytes, format version, header and keys.
 #[must_use]
 pub fn head(header: &Header, keys: Option<&Keys>) -> Bytes {
     let mut out = Vec::from(MAGIC.as_slice());
@@ -120,10 +122,10 @@ pub fn head(header: &Header, keys: Option<&Keys>) -> Bytes {
     out.into()
 }
 
-/// A whole backup, piece by piece, encrypted for whoever has the CA's key.
+/// Produces a complete backup in chunks, encrypted with a key derived from the CA's key.
 ///
 /// # Errors
-/// The system has no random bytes.
+/// If the system's random number generator fails.
 pub(crate) fn pieces(
     header: Header,
     keys: Option<&Keys>,
@@ -147,7 +149,7 @@ pub(crate) fn pieces(
 }
 
 fn section(content: &impl Serialize, out: &mut Vec<u8>) {
-    // Plain structs of texts: there is nothing that JSON could refuse.
+    // These structs hold only plain values, so serialization cannot fail.
     let payload = serde_json::to_vec(content).unwrap_or_default();
     let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     out.extend_from_slice(&len.to_le_bytes());
@@ -155,17 +157,17 @@ fn section(content: &impl Serialize, out: &mut Vec<u8>) {
     out.extend_from_slice(&payload);
 }
 
-/// Reads a backup from bytes as they come.
+/// Incremental parser for a backup file.
 #[derive(Debug, Default)]
 pub struct Reader {
-    /// What is not understood yet, until the state begins.
+    /// Buffered input that precedes the state and is not parsed yet.
     unread: Vec<u8>,
     introduced: bool,
     header: Option<Header>,
     keys: Option<Keys>,
-    /// The CA's key in PEM, for a backup that doesn't hold it.
+    /// The CA's key in PEM, for a backup that does not include it.
     given: Option<String>,
-    /// None as long as the state hasn't begun, or if nobody has the key.
+    /// `None` until the state begins, or if no key is available.
     sealer: Option<Sealer>,
     frames: Frames,
     state: Assembly,
@@ -173,8 +175,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader that can open what was encrypted for the cluster with this CA. One without checks
-    /// that everything is there, and has no state to give.
+    /// Creates a reader that decrypts with the given CA key. Without any key, the reader only verifies the file's
+    /// integrity and returns no state.
     #[must_use]
     pub fn with(keys: Option<&Keys>) -> Self {
         Self {
@@ -183,10 +185,10 @@ impl Reader {
         }
     }
 
-    /// Takes bytes, in order, however they were cut.
+    /// Feeds the next bytes of the file, in chunks of any size.
     ///
     /// # Errors
-    /// [`BackupError`]; nothing of the reader can be used then.
+    /// [`BackupError`]; the reader is unusable afterwards.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), BackupError> {
         self.bytes += bytes.len() as u64;
         if self.state_begins() {
@@ -220,7 +222,7 @@ impl Reader {
         frames.push(bytes, sealer.as_ref(), &mut |frame| state.push(frame))
     }
 
-    /// The key that the state is encrypted with, if there is anything to make it from.
+    /// Derives the decryption key, if the state is encrypted and a CA key is available.
     fn find_key(&self) -> Result<Option<Sealer>, BackupError> {
         let sealed = self
             .header
@@ -235,10 +237,10 @@ impl Reader {
         Ok(Some(secret.sealer(Purpose::Backup, &salt)))
     }
 
-    /// The backup, once all of it was taken.
+    /// Returns the backup after all bytes were pushed.
     ///
     /// # Errors
-    /// [`BackupError`] if something is missing.
+    /// [`BackupError`] if the file is incomplete.
     pub fn finish(self) -> Result<Backup, BackupError> {
         let (Some(header), bytes) = (self.header, self.bytes) else {
             return Err(if self.introduced {
@@ -264,7 +266,7 @@ impl Reader {
         header.is_some_and(|header| header.keys == self.keys.is_some())
     }
 
-    /// Understands one more part of the head; false if it is not all there yet.
+    /// Parses the next part before the state. Returns `false` if more input is needed.
     fn step(&mut self) -> Result<bool, BackupError> {
         let taken = if !self.introduced {
             let seen = self.unread.len().min(MAGIC.len());
@@ -287,7 +289,7 @@ impl Reader {
             self.header = Some(header);
             taken
         } else {
-            let Some((keys, taken)) = read_section(&self.unread, "the part with the keys")? else {
+            let Some((keys, taken)) = read_section(&self.unread, "its keys section")? else {
                 return Ok(false);
             };
             self.keys = Some(keys);
@@ -298,7 +300,7 @@ impl Reader {
     }
 }
 
-/// A section and its length, if all of it is there.
+/// Parses a section and returns it with its encoded length; `None` if more input is needed.
 fn read_section<T: DeserializeOwned>(
     bytes: &[u8],
     what: &'static str,

@@ -1,8 +1,7 @@
-//! The state in a backup, encrypted with a key that follows from the key of the cluster's CA.
+//! Encryption of the state in a backup, with a key derived from the cluster's CA key.
 //!
-//! Each frame of `snapshot` becomes `length u32 | crc32 u32 | encrypted frame`, little-endian. A
-//! length of 0 ends the row, with the number of frames behind it. So whoever has no key can still
-//! tell whether everything has arrived.
+//! Each `snapshot` frame becomes `length u32 | crc32 u32 | encrypted frame`, little-endian. A length of 0, followed by
+//! the frame count, ends the sequence. This lets a reader without the key verify that the file is complete.
 
 use bytes::Bytes;
 use rcgen::KeyPair;
@@ -11,12 +10,12 @@ use skiff_store::snapshot::{FRAME_BYTES_MAX, HEAD_BYTES, SnapshotError};
 
 use super::BackupError;
 
-/// What stands before an encrypted frame: its length, its checksum.
+/// Size of the length and checksum that precede an encrypted frame.
 const FRAME_HEAD_BYTES: usize = 8;
-/// The longest encrypted frame.
+/// Maximum size of an encrypted frame.
 const SEALED_BYTES_MAX: usize = FRAME_BYTES_MAX + HEAD_BYTES + TAG_BYTES;
 
-/// What the keys of backups follow from; nothing if the text is no key.
+/// The secret from which backup keys are derived; `None` if the PEM is not a valid key.
 pub(super) fn secret(ca_key_pem: &str) -> Option<Secret> {
     let key = KeyPair::from_pem(ca_key_pem).ok()?;
     Some(Secret::new(key.serialized_der()))
@@ -51,23 +50,23 @@ pub(super) fn seal(
     })
 }
 
-/// One part of the row.
+/// An encrypted frame or the end marker.
 enum Part<'a> {
     Frame(&'a [u8]),
     End,
 }
 
-/// Takes encrypted frames apart again.
+/// Incremental parser for encrypted frames.
 #[derive(Debug, Default)]
 pub(super) struct Frames {
-    /// What makes no whole frame yet.
+    /// Buffered bytes of an incomplete frame.
     unread: Vec<u8>,
     taken: u64,
     complete: bool,
 }
 
 impl Frames {
-    /// Takes bytes, in order, however they were cut. Decrypted frames go to `take`, if there is a key.
+    /// Feeds the next bytes, in chunks of any size. If there is a key, each decrypted frame is passed to `take`.
     pub(super) fn push(
         &mut self,
         bytes: &[u8],
@@ -93,12 +92,12 @@ impl Frames {
         Ok(())
     }
 
-    /// Whether everything was taken, to the last byte.
+    /// Whether the end marker was read and no bytes follow it.
     pub(super) const fn is_complete(&self) -> bool {
         self.complete && self.unread.is_empty()
     }
 
-    /// The part at the start of `bytes` and what follows it, if all of it is there.
+    /// Splits the first part off `bytes`; `None` if more input is needed.
     fn next<'a>(&self, bytes: &'a [u8]) -> Result<Option<(Part<'a>, &'a [u8])>, SnapshotError> {
         let damaged = SnapshotError::Damaged { frame: self.taken };
         let Some((len, rest)) = bytes.split_first_chunk() else {

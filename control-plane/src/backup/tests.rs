@@ -180,17 +180,13 @@ fn a_wrong_file_is_told_from_a_newer_one_and_a_damaged_one() {
     let mut damaged = good.clone();
     damaged[30] ^= 1;
     let cases: [(&str, &[u8], &str); 6] = [
-        ("nothing", b"", "it is not a backup of skiff"),
-        (
-            "a part of the letters",
-            b"skiff",
-            "it is not a backup of skiff",
-        ),
-        ("another file", b"PK\x03\x04", "it is not a backup of skiff"),
+        ("nothing", b"", "not a Skiff backup"),
+        ("a part of the letters", b"skiff", "not a Skiff backup"),
+        ("another file", b"PK\x03\x04", "not a Skiff backup"),
         (
             "a newer one",
             &newer,
-            "it has format 3, and this version of skiff reads formats up to 2",
+            "the backup has format 3, but this version of Skiff only reads formats up to 2",
         ),
         (
             "a damaged one",
@@ -200,7 +196,7 @@ fn a_wrong_file_is_told_from_a_newer_one_and_a_damaged_one() {
         (
             "one without a state",
             &good,
-            "the backup is damaged or was cut off; use another one",
+            "the backup is damaged or truncated; use another one",
         ),
     ];
     for (name, bytes, expected) in cases {
@@ -301,7 +297,7 @@ async fn the_keys_come_only_when_asked_for_and_fit() {
     let keys = read(&bytes, usize::MAX).unwrap().keys.unwrap();
     keys.check(&server.pki.ca_hash()).unwrap();
     let other = keys.check(&"00".repeat(32)).unwrap_err().to_string();
-    assert!(other.contains("another"), "{other}");
+    assert!(other.contains("a different CA"), "{other}");
 }
 
 #[tokio::test]

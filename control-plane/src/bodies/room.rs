@@ -1,16 +1,16 @@
-//! The memory for bodies that are under way, shared between those who send them.
+//! The memory budget for request bodies in flight, shared fairly between users.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bytes of all bodies under way.
+/// Limit on the total size of all bodies in flight.
 const BYTES_MAX: usize = 256 << 20;
 
-/// Who has how much of the room.
+/// Bytes reserved by each user.
 #[derive(Debug, Default)]
 pub(super) struct Room(Mutex<BTreeMap<String, usize>>);
 
-/// A part of the room, for as long as this exists.
+/// A reservation in the budget, released on drop.
 #[derive(Debug)]
 pub(crate) struct Part {
     room: Arc<Room>,
@@ -19,7 +19,7 @@ pub(crate) struct Part {
 }
 
 impl Room {
-    /// Room for so many bytes of a user's, if there is any for them.
+    /// Reserves `bytes` for a user; `None` if that would exceed the user's fair share.
     pub(super) fn take(room: &Arc<Self>, user: &str, bytes: usize) -> Option<Part> {
         let mut taken = room.lock();
         let own = taken.get(user).copied().unwrap_or(0);
@@ -46,19 +46,19 @@ impl Room {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, usize>> {
-        // What the lock guards is plain memory, whole at any time.
+        // The map is always consistent, so a poisoned lock is harmless.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Nobody has more than what is left for the others.
+/// A user may hold at most as many bytes as remain free for the others.
 const fn may_take(own: usize, taken: usize, bytes: usize) -> bool {
     let left = BYTES_MAX.saturating_sub(taken).saturating_sub(bytes);
     own + bytes <= left
 }
 
 impl Part {
-    /// Gives back what is not needed.
+    /// Shrinks the reservation to `bytes`.
     pub(super) fn keep(&mut self, bytes: usize) {
         let unused = self.bytes.saturating_sub(bytes);
         self.room.give_back(&self.user, unused);

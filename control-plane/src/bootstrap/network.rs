@@ -1,7 +1,7 @@
-//! What the network begins with: its settings, and the service that stands for the API servers.
+//! The initial network objects: the network settings, and the `kubernetes` Service for the API servers.
 //!
-//! Nobody's plan looks after that service, since its endpoints are no pods: the leader brings it in
-//! line with the list of servers whenever it looks. Pure: state in, writes out.
+//! No controller manages that Service, because its endpoints are not pods. The leader periodically syncs them with the
+//! member list. Pure: takes a state and returns writes.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,21 +14,21 @@ use skiff_engine::{Draft, Stamper, State, Write};
 use crate::ask::host_of;
 use crate::members::{Members, write_format};
 
-/// The port of the service.
+/// Port of the `kubernetes` Service.
 const PORT: u16 = 443;
-/// The port of a server that says none that could be read; the usual one.
+/// Default server port, used if no member has a parsable IPv4 address and port.
 const SERVER_PORT: u16 = 6443;
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// Says that nobody is to make slices of these Endpoints.
+/// Label that disables mirroring of these Endpoints to EndpointSlices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
-/// The settings that the cluster has, if it has any yet.
+/// The cluster's network settings, if they are stored yet.
 pub(crate) fn settings(state: &State) -> Option<Settings> {
     let key = Key::new(Kind::ConfigMap, CONFIG_NAMESPACE, CONFIG_NAME);
     state.get(&key).map(|_| Settings::read(state))
 }
 
-/// Everything that is missing or not as it should be.
+/// Writes for the network objects that are missing or out of date.
 pub(super) fn writes(
     state: &State,
     given: &Settings,
@@ -48,13 +48,13 @@ pub(super) fn writes(
     }
     writes.extend(slices(state, &reached, first, stamper));
     writes.extend(endpoints(state, &reached, stamper).write());
-    // While a cluster is upgraded some server may not know services yet.
+    // During an upgrade, some servers may not support Services yet.
     let written = write_format(members);
     writes.retain(|write| write.format() <= written);
     writes
 }
 
-/// The names that pods know the API servers by, and their address.
+/// The DNS names and cluster IP at which pods reach the API servers.
 pub(crate) fn names(settings: &Settings) -> (Vec<String>, IpAddr) {
     let (namespace, name) = API_SERVICE;
     let short = format!("{name}.{namespace}");
@@ -67,8 +67,8 @@ pub(crate) fn names(settings: &Settings) -> (Vec<String>, IpAddr) {
     (dns, settings.api_address().into())
 }
 
-/// Where pods reach a server on the loopback. All of its nodes are on its machine, which has the first address of each
-/// node's range.
+/// The address at which pods reach a server that listens on loopback. All its nodes run on its machine, which owns the
+/// first address of each node's pod CIDR.
 pub(crate) fn bridge_address(state: &State, settings: &Settings) -> Ipv4Addr {
     let nodes = state.list(Kind::Node, None).filter_map(|node| node.node());
     let ranges = nodes
@@ -85,7 +85,7 @@ fn key(kind: Kind) -> Key {
     Key::new(kind, API_SERVICE.0, API_SERVICE.1)
 }
 
-/// The addresses at which pods can reach servers, by port: no names.
+/// The servers' IPv4 addresses as reachable from pods, grouped by port. Servers with host names are skipped.
 fn reached(members: &Members, bridge: impl Fn() -> Ipv4Addr) -> BTreeMap<u16, Vec<Ipv4Addr>> {
     let mut found: BTreeMap<u16, Vec<Ipv4Addr>> = BTreeMap::new();
     for member in members.values() {
@@ -129,7 +129,7 @@ fn service(settings: &Settings, port: u16, stamper: &mut Stamper) -> Draft {
         .with("status", json!({"loadBalancer": {}}))
 }
 
-/// One slice for the servers at each port; the first one is there even if there is nobody.
+/// One EndpointSlice for each server port. The slice for the first port exists even if it has no endpoints.
 fn slices(
     state: &State,
     reached: &BTreeMap<u16, Vec<Ipv4Addr>>,
@@ -190,7 +190,7 @@ fn endpoints(
             json!({"addresses": ips, "ports": [port_of(*port)]})
         })
         .collect();
-    // Its slices are kept beside it.
+    // The EndpointSlices are written directly, so mirroring is not needed.
     draft = draft.with_meta("labels", json!({SKIP_MIRROR: "true"}));
     if let Value::Object(fields) = &mut draft.value {
         match subsets.is_empty() {

@@ -1,4 +1,4 @@
-//! What administrators do with the servers: remove one, give one its vote, hand the leadership over.
+//! Administrative membership changes: remove a server, promote a learner to voter, and transfer leadership.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use super::{Cluster, answer, not_answered, not_leading, not_transferred, refuse,
 use crate::join::{Failure, read};
 use crate::members::{Members, Role, agreement, removal, role};
 
-/// Where a server is removed.
+/// Route for removing a server.
 pub(super) const REMOVE: &str = "/skiff/v1/cluster/remove";
-/// How often a new leader is asked to remove the old one, and how long between: it leads as soon
-/// as its first entry is on a quorum of disks.
+/// Number of attempts, and the delay between them, when asking a new leader to remove the old one. The new leader
+/// accepts requests only after its first entry is committed.
 const ASK_TIMES: usize = 20;
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 
-/// How often to look whether a new leader takes writes.
+/// Interval for polling whether the new leader accepts writes.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Which server, by name or by id.
+/// The server to change, by name or by id.
 #[derive(Debug, Serialize, Deserialize)]
 struct Target {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,7 +41,7 @@ struct TransferRequest {
     to: Option<String>,
 }
 
-/// The server that was changed.
+/// Response body: the server that was changed.
 #[derive(Debug, Serialize, Deserialize)]
 struct Changed {
     id: u64,
@@ -70,7 +70,7 @@ pub(super) async fn remove(
         removed.map_err(|err| unchanged(&err))?;
     }
     cluster.drop_entry(id).await?;
-    tracing::info!(member = id, name = changed.name, "a server was removed");
+    tracing::info!(member = id, name = changed.name, "removed a server");
     answer(&changed)
 }
 
@@ -91,7 +91,7 @@ pub(super) async fn promote(
     tracing::info!(
         member = changed.id,
         name = changed.name,
-        "a server got its vote"
+        "promoted a server to voter"
     );
     answer(&changed)
 }
@@ -123,7 +123,7 @@ pub(super) async fn transfer(
 }
 
 impl Cluster {
-    /// Hands the leadership over and lets the new leader remove this server.
+    /// Transfers leadership and asks the new leader to remove this server.
     async fn remove_myself(&self, id: u64, force: bool) -> Result<Changed, Status> {
         let moved = self.store().transfer_leadership(None).await;
         let leader = moved.map_err(|err| not_transferred(&err))?;
@@ -144,14 +144,13 @@ impl Cluster {
         }
     }
 
-    /// Lets another server lead, for this one to stop; returns when that one takes writes.
+    /// Transfers leadership before this server stops. Returns once the new leader accepts writes.
     ///
-    /// A change of members that is not in force yet is waited for: half way it needs a majority of
-    /// the old voters as well, and this one is about to go. The same goes for the first entry of
-    /// the new leader.
+    /// Waits for a membership change in progress, because joint consensus also needs a quorum of the old voters, which
+    /// may include this server. For the same reason it waits until the new leader's first entry is committed.
     ///
     /// # Errors
-    /// [`TransferError`]. May wait for ever; to be bounded by the caller.
+    /// [`TransferError`]. This may wait forever, so the caller must apply a timeout.
     pub(crate) async fn hand_over(&self) -> Result<u64, TransferError> {
         let _changing = self.0.changing.lock().await;
         let last = self.store().status().last_index;
@@ -163,7 +162,7 @@ impl Cluster {
         Ok(leader)
     }
 
-    /// Takes a server out of the list.
+    /// Removes a server from the member list.
     pub(super) async fn drop_entry(&self, id: u64) -> Result<(), Status> {
         self.change_list(|list, _| {
             let mut members = list.members.clone();
@@ -180,7 +179,7 @@ impl Target {
             (Some(name), None) => find(members, status, name)?,
             (None, Some(id)) => find(members, status, &id.to_string())?,
             (Some(_), Some(_)) | (None, None) => {
-                let why = "name the server: either its name or its id";
+                let why = "specify the server by either its name or its id";
                 return Err(Status::failure(Reason::BadRequest, why));
             }
         };
@@ -189,7 +188,7 @@ impl Target {
     }
 }
 
-/// The server with a name, or else with an id.
+/// Finds a server by name, or else by id.
 fn find(members: &Members, status: &RaftStatus, text: &str) -> Result<u64, Status> {
     let named = members.values().find(|member| member.name == text);
     if let Some(member) = named {
@@ -200,7 +199,7 @@ fn find(members: &Members, status: &RaftStatus, text: &str) -> Result<u64, Statu
     by_id.ok_or_else(|| {
         let names: Vec<&str> = members.values().map(|one| one.name.as_str()).collect();
         let why = format!(
-            "there is no server {text:?}; the servers are {}",
+            "server {text:?} not found; the servers are {}",
             names.join(", ")
         );
         Status::failure(Reason::NotFound, why)
@@ -212,14 +211,14 @@ fn name_of(members: &Members, id: u64) -> String {
     member.map_or_else(|| id.to_string(), |member| member.name.clone())
 }
 
-/// Whether a server may get its vote now.
+/// Checks whether a server may be promoted to voter now.
 fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result<(), String> {
     let name = &server.name;
     match role(status, server.id) {
-        Some(Role::Leader | Role::Voter) => return Err(format!("{name} has a vote already")),
+        Some(Role::Leader | Role::Voter) => return Err(format!("{name} is already a voter")),
         None => {
             return Err(format!(
-                "{name} has not joined the raft group yet; try again"
+                "{name} has not joined the Raft group yet; try again"
             ));
         }
         Some(Role::Learner) => {}
@@ -231,20 +230,20 @@ fn check_promotion(status: &RaftStatus, server: &Changed, force: bool) -> Result
         return Ok(());
     }
     Err(format!(
-        "{name} has not caught up yet, and writes may have to wait for it; it gets its vote by \
-         itself when it has, or at once with --force"
+        "{name} has not caught up yet, so promoting it could delay writes; it is promoted automatically \
+             once it has caught up, or immediately with --force"
     ))
 }
 
-/// Whether the leadership can go to a server.
+/// Checks whether leadership can be transferred to `to`, or to any other voter if that is `None`.
 fn check_transfer(members: &Members, status: &RaftStatus, to: Option<u64>) -> Result<(), String> {
     match to {
         Some(id) if role(status, id) == Some(Role::Learner) => Err(format!(
-            "{} has no vote yet and cannot lead",
+            "{} is not a voter yet and cannot become leader",
             name_of(members, id)
         )),
         None if status.voters.len() < 2 => {
-            Err("there is no other server with a vote that could lead".to_owned())
+            Err("there is no other voter to transfer leadership to".to_owned())
         }
         Some(_) | None => Ok(()),
     }
@@ -262,7 +261,7 @@ mod tests {
         assert_eq!(find(&all, &status, "1").unwrap(), 1);
         assert_eq!(find(&all, &status, "7").unwrap(), 7);
         let words = find(&all, &status, "c").unwrap_err().message;
-        assert_eq!(words, "there is no server \"c\"; the servers are a, b");
+        assert_eq!(words, "server \"c\" not found; the servers are a, b");
     }
 
     #[test]
@@ -287,12 +286,12 @@ mod tests {
             (
                 "a learner",
                 check_transfer(&all, &status, Some(3)).err(),
-                Some("c has no vote"),
+                Some("c is not a voter"),
             ),
             (
                 "nobody else",
                 check_transfer(&all, &group(&[1], &[], &[]), None).err(),
-                Some("no other server"),
+                Some("no other voter"),
             ),
         ];
         for (name, refused, expected) in cases {

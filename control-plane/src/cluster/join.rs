@@ -1,5 +1,5 @@
-//! How servers come in: `join` with a token, `announce` with a server's certificate when a name,
-//! an address or a version changes, and the tokens for those who come later.
+//! Routes for adding servers: `join` (authenticated by a join token), `announce` (authenticated by a server
+//! certificate, for a changed name, address or version), and issuing join tokens.
 
 use std::time::Duration;
 
@@ -18,28 +18,28 @@ use crate::members::admission::{self, Admission, Applicant};
 use crate::members::{Formats, Member, role, urls};
 use crate::token::{self, Terms, Token, Usage};
 
-/// Where a server joins.
+/// Route at which a new server joins.
 pub(crate) const JOIN: &str = "/skiff/v1/servers/join";
-/// Where a server says what has changed about it.
+/// Route at which a server reports a changed name, address or version.
 pub(crate) const ANNOUNCE: &str = "/skiff/v1/servers/announce";
-/// Where a server gets the tokens for its data directory.
+/// Route at which a server gets join tokens for its data directory.
 pub(crate) const TOKENS: &str = "/skiff/v1/servers/tokens";
 
-/// What a server that joined has to know.
+/// Response to a server's successful join.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct JoinAnswer {
-    /// Its id.
+    /// The new server's member id.
     pub member: u64,
     /// The cluster's CA.
     pub ca: CaPair,
-    /// All servers, itself included.
+    /// All servers, including the new one.
     pub members: Vec<Member>,
-    /// The revision of that list.
+    /// Revision of the member list.
     pub revision: u64,
-    /// The voters with which the raft group began.
+    /// The initial voters of the Raft group.
     pub founders: Vec<u64>,
-    /// Tokens for those who join later.
+    /// Join tokens for the new server's data directory.
     pub tokens: Tokens,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct CaPair {
     pub key: String,
 }
 
-/// What a member says about itself.
+/// A member's current name, address and supported formats.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Announcement {
@@ -60,11 +60,11 @@ pub(crate) struct Announcement {
     pub formats: Formats,
 }
 
-/// Nothing but that it was done.
+/// Empty success response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Done {}
 
-/// Takes in a server. Whatever is interrupted is cleaned up by the loop, and the server asks again.
+/// Adds a server. If the join is interrupted, the reconcile loop cleans up and the server retries.
 pub(super) async fn join(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -82,7 +82,8 @@ pub(super) async fn join(
         id, name, address, ..
     } = &admission.member;
     tracing::info!(member = id, name, address, "a server joined");
-    // Who joins with the old CA must not meet a server that shows the new one.
+    // Catch up with a CA rotation first, so that the new server does not get the old CA while others already use the
+    // new one.
     cluster.follow_succession().map_err(|err| unkept(&err))?;
     let pki = &cluster.0.pki;
     answer(&JoinAnswer {
@@ -98,7 +99,7 @@ pub(super) async fn join(
     })
 }
 
-/// Takes notice of what a member says about itself.
+/// Handles a member's announcement.
 pub(super) async fn announce(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -108,13 +109,13 @@ pub(super) async fn announce(
     answer(&Done {})
 }
 
-/// Whose data directory lacks tokens. Servers of older versions do not say.
+/// Request for new join tokens, naming the requesting server. Older servers send no name.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Lacking {
     pub server: String,
 }
 
-/// Tokens for the data directory of a server that has none, or old ones.
+/// Issues join tokens for a server whose tokens are missing or about to expire.
 pub(super) async fn tokens(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -124,15 +125,15 @@ pub(super) async fn tokens(
     answer(&cluster.issue_tokens(&server).await?)
 }
 
-/// Which token is wanted.
+/// Request to create a join token.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Wanted {
     /// `agent` or `server`.
     usage: String,
-    /// How long it lives; 0 is without end.
+    /// Token lifetime; 0 means that it never expires.
     ttl_seconds: u64,
-    /// What it is for, for people.
+    /// Human-readable purpose of the token.
     description: String,
 }
 
@@ -149,13 +150,13 @@ impl Default for Wanted {
 #[derive(Serialize)]
 struct Invitation {
     token: String,
-    /// Absent if it has no end.
+    /// Absent if the token never expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     expires: Option<String>,
     servers: Vec<String>,
 }
 
-/// A new token for one more agent or server: for `skiff token create` and `skiff cluster add`.
+/// Creates a join token for an agent or server. Used by `skiff token create` and `skiff cluster add`.
 pub(super) async fn invite(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
@@ -175,7 +176,7 @@ pub(super) async fn invite(
     let token = Token::generate(&cluster.0.pki.ca_hash());
     let mut writes = token::sweep(&cluster.store().state(), now());
     writes.push(token.draft(&terms, &mut stamper()).create());
-    // A token that somebody else removed meanwhile is gone as well.
+    // Conflicts are ignored: they only mean that an expired token was already deleted.
     cluster.propose(writes).await?;
     answer(&Invitation {
         token: token.text(),
@@ -185,7 +186,7 @@ pub(super) async fn invite(
 }
 
 impl Cluster {
-    /// Writes the new member into the list.
+    /// Adds the new member to the member list.
     async fn admit(&self, applicant: &Applicant) -> Result<Admission, Status> {
         self.change_list(|list, status| {
             let admission = admission::admit(list, status, applicant).map_err(refuse)?;
@@ -194,10 +195,13 @@ impl Cluster {
         .await
     }
 
-    /// Makes the new member one of the raft group, in the place of its earlier attempts.
+    /// Adds the new member to the Raft group as a learner, after removing the members left by its earlier attempts.
     async fn add(&self, admission: &Admission) -> Result<(), Status> {
         for id in &admission.replaced {
-            tracing::info!(member = id, "removing an earlier attempt to join");
+            tracing::info!(
+                member = id,
+                "removing the member left by an earlier join attempt"
+            );
             let removed = self.store().change_members(MemberChange::Remove(*id)).await;
             removed.map_err(|err| unchanged(&err))?;
         }
@@ -213,10 +217,10 @@ impl Cluster {
         Ok(tokens)
     }
 
-    /// Writes down what a member says about itself; this server must lead.
+    /// Stores a member's announcement in the member list. Must run on the leader.
     ///
     /// # Errors
-    /// Why not and what to do, for that member.
+    /// A `Status` that tells the member the cause and the remedy.
     pub(crate) async fn announced(&self, announcement: &Announcement) -> Result<(), Status> {
         let Announcement { member, formats } = announcement;
         check_name("server", &member.name)?;
@@ -231,10 +235,10 @@ impl Cluster {
             }
             crate::members::format::check(&members, *formats).map_err(refuse)?;
             let taken = members.values().find(|one| one.name == member.name);
-            // Whoever is no member of the group any more does not keep its name.
+            // An entry that is no longer in the Raft group does not reserve its name.
             if let Some(other) = taken.filter(|one| role(status, one.id).is_some()) {
                 return Err(refuse(format!(
-                    "the name {:?} belongs to the server at {}; start this one with another --name",
+                    "the name {:?} is used by the server at {}; start this server with a different --name",
                     other.name, other.address
                 )));
             }

@@ -1,5 +1,5 @@
-//! The leader's loop over its own group: gives learners their vote when they have caught up, and
-//! cleans up after joins and removals that were interrupted.
+//! Leader loop for Raft membership: promotes learners that have caught up, and cleans up after interrupted joins and
+//! removals.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::Cluster;
 use crate::members::agreement::{Sightings, Step, plan};
 use crate::members::of;
 
-/// What is looked at is measured in seconds.
+/// Interval between passes. The timeouts that it checks are measured in seconds.
 const PACE: Duration = Duration::from_millis(250);
 
-/// Runs whenever this server leads, until `stop`.
+/// Runs the loop whenever this server is the leader, until `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let looking = async {
         let mut leadership = cluster.store().leadership();
@@ -29,7 +29,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
     stop.run_until_cancelled(looking).await;
 }
 
-/// Looks for ever.
+/// Reconciles the membership periodically until the future is dropped.
 async fn look(cluster: &Cluster) {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -37,16 +37,16 @@ async fn look(cluster: &Cluster) {
     let begun = Instant::now();
     loop {
         pace.tick().await;
-        // Whoever changes the members now is not interrupted.
+        // Skip this pass if a membership change is in progress.
         let Ok(_changing) = cluster.0.changing.try_lock() else {
             continue;
         };
         let store = cluster.store();
         let (members, status) = (of(&store.state()), store.status());
         if let Some(step) = plan(&members, &status, &mut sightings, begun.elapsed()) {
-            // What fails is planned again at the next look.
+            // A failed step is retried by the next pass.
             if let Err(why) = cluster.take(step).await {
-                tracing::warn!(?step, why, "the servers could not be changed yet");
+                tracing::warn!(?step, why, "membership change failed; will retry");
             }
         }
     }
@@ -58,13 +58,16 @@ impl Cluster {
             Step::Promote(id) => MemberChange::Promote(id),
             Step::RemoveLearner(id) => MemberChange::Remove(id),
             Step::DropEntry(id) => {
-                tracing::info!(member = id, "dropping the entry of a server that is none");
+                tracing::info!(
+                    member = id,
+                    "dropping the list entry of a server that is not in the Raft group"
+                );
                 return self.drop_entry(id).await.map_err(|status| status.message);
             }
         };
         let changed = self.store().change_members(change).await;
         changed.map_err(|err| err.to_string())?;
-        tracing::info!(?change, "the servers were changed");
+        tracing::info!(?change, "changed the Raft membership");
         Ok(())
     }
 }

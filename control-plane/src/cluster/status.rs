@@ -1,4 +1,4 @@
-//! Who the servers are, and how they do.
+//! Routes that report the server list and the cluster's status.
 
 use std::time::Duration;
 
@@ -15,21 +15,21 @@ use super::{Cluster, Who, answer};
 use crate::join::Failure;
 use crate::members::{Members, Role, agreement, is_active, role, write_format};
 
-/// Where administrators look.
+/// Route of the cluster status, for administrators.
 pub(super) const STATUS: &str = "/skiff/v1/cluster/status";
 
-/// The question for what a server knows by itself: nobody else is asked for the answer.
+/// Query string that requests only this server's local view, without contacting other servers.
 const OWN: &str = "own";
 
-/// A server that lives says at once how its disk is.
+/// Timeout for querying another server's disk state. A healthy server responds immediately.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Serialize)]
 struct Servers<'a> {
     servers: Vec<Place<'a>>,
     leader: Option<u64>,
-    /// The SHA-256 of the CAs that are trusted, in hex, the one first that signs: an agent that has others
-    /// renews its certificate.
+    /// Hex SHA-256 hashes of the trusted CAs, the signing CA first. An agent with a different list renews its
+    /// certificate.
     authorities: Vec<String>,
 }
 
@@ -44,24 +44,24 @@ struct Place<'a> {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct View {
-    /// Who leads, if anybody.
+    /// The current leader, if any.
     leader: Option<u64>,
-    /// Which server says all this.
+    /// The server that produced this view.
     answered_by: u64,
-    /// The format of commands and snapshots that all servers understand.
+    /// The command and snapshot format that all servers support.
     format: u16,
     term: u64,
     commit: u64,
     applied: u64,
-    /// Whether a change of servers is under way.
+    /// Whether a membership change is in progress.
     changing: bool,
-    /// When the time of the cluster's CA is over.
+    /// When the cluster's CA expires.
     #[serde(default)]
     ca_expires: Option<String>,
     members: Vec<MemberView>,
 }
 
-/// What only the leader knows is absent in the view of another server.
+/// Status of one member. Fields that only the leader knows are `None` in a follower's view.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MemberView {
@@ -74,12 +74,12 @@ struct MemberView {
     matched: Option<u64>,
     lag: Option<u64>,
     in_snapshot: Option<bool>,
-    /// Whether its disk has no space for more; each server knows only of itself.
+    /// Whether the member's disk is full. Each server knows this only about itself.
     #[serde(default)]
     disk_full: Option<bool>,
 }
 
-/// The servers: agents dial all of them.
+/// Lists the servers. Agents connect to all of them.
 pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
     let members = crate::members::of(&cluster.store().state());
     let servers = members.values().map(|member| Place {
@@ -94,7 +94,7 @@ pub(super) async fn servers(Shared(cluster): Shared<Cluster>) -> Result<Response
     })
 }
 
-/// How the servers do: as the leader sees it, if it can be asked.
+/// Reports the cluster status: the leader's view if the leader is reachable, otherwise the local one.
 pub(super) async fn status(
     Shared(cluster): Shared<Cluster>,
     who: Who,
@@ -111,13 +111,15 @@ pub(super) async fn status(
     if query.as_deref() == Some(OWN) {
         return answer(&own());
     }
-    // A server asks only because it does not lead: it is not sent on.
+    // A request from another server has already been forwarded once, so do not forward it again.
     let asked_by_server = who.is_some_and(|Extension(who)| who.is_server());
     let elsewhere = !cluster.store().is_leader() && !asked_by_server;
     if let Some(leader) = cluster.leader().filter(|_| elsewhere) {
         match cluster.ask(&leader.address, STATUS).get::<View>().await {
             Ok(view) => return answer(&view),
-            Err(err) => tracing::debug!(error = %err, "the leader does not say how it is"),
+            Err(err) => {
+                tracing::debug!(error = %err, "cannot get the cluster status from the leader")
+            }
         }
     }
     let mut view = own();
@@ -130,7 +132,7 @@ pub(super) async fn status(
     answer(&view)
 }
 
-/// Has a server say how its disk is; what does not answer in time stays unknown.
+/// Asks a server whether its disk is full. Leaves the field unset on a failure or timeout.
 async fn ask_for_disk(cluster: &Cluster, member: &mut MemberView) {
     let path = format!("{STATUS}?{OWN}");
     let ask = cluster.ask(&member.address, &path);

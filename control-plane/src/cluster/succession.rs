@@ -1,5 +1,6 @@
-//! `skiff cluster rotate-ca`: the leader introduces a new CA, has the servers show it, and lets go of the old
-//! one when every server does. What the stages are is in [`succession`](crate::succession).
+//! Routes behind `skiff cluster rotate-ca`. The leader introduces a new CA, switches the servers' certificates to it,
+//! and retires the old CA once all servers have switched. The stages are described in
+//! [`succession`](crate::succession).
 
 use std::time::Duration;
 
@@ -19,15 +20,15 @@ use crate::pki::{Ca, PkiError};
 use crate::succession::{FOLLOWED_SINCE, Stage, Succession, dependents};
 use crate::{instance, token};
 
-/// Where administrators look and decide.
+/// Route at which administrators view and advance the CA rotation.
 pub(super) const PATH: &str = "/skiff/v1/cluster/ca";
-/// Where a server says how far it has followed.
+/// Route at which a server reports the rotation step that it has reached.
 pub(super) const FOLLOWED: &str = "/skiff/v1/servers/ca";
 
-/// A server that lives says at once how far it is.
+/// Timeout for querying another server's step. A healthy server responds immediately.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// How far the replacement of the CA is.
+/// Progress of the CA rotation.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct View {
@@ -35,7 +36,7 @@ struct View {
     stage: &'static str,
     /// The SHA-256 of the newest CA's certificate, in hex.
     ca: String,
-    /// When the time of that CA is over.
+    /// When the newest CA expires.
     expires: Option<String>,
     servers: Vec<Party>,
     nodes: Vec<Party>,
@@ -45,22 +46,22 @@ struct View {
 #[derive(Serialize)]
 struct Party {
     name: String,
-    /// Whether it has done what the stage asks of it.
+    /// Whether it has completed the current stage.
     ready: bool,
 }
 
-/// How far a server has followed.
+/// The rotation step that a server has reached.
 #[derive(Serialize, Deserialize)]
 struct Followed {
     step: u64,
 }
 
-/// What an administrator wants.
+/// An administrator's request to advance the rotation.
 #[derive(Deserialize)]
 struct Wanted {
     #[serde(rename = "do")]
     what: Change,
-    /// To go on although some nodes would be locked out.
+    /// Proceed even if some nodes would be locked out.
     #[serde(default)]
     force: bool,
 }
@@ -72,29 +73,29 @@ enum Change {
     Finish,
 }
 
-/// How far it is, and who is waited for.
+/// Reports the rotation stage and which servers and nodes are not ready yet.
 pub(super) async fn status(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
     answer(&cluster.succession_view().await)
 }
 
-/// How far this server is. It catches up first: the leader asks before it answers `rotate-ca`, so the
-/// command returns with a current `admin.kubeconfig` on every server that it reports as ready.
+/// Reports this server's rotation step, after catching up. The leader calls this before it responds to `rotate-ca`, so
+/// every server that is reported as ready has a current `admin.kubeconfig`.
 pub(super) async fn followed(Shared(cluster): Shared<Cluster>) -> Result<Response, Failure> {
-    // Without a quorum the local state has to do.
+    // Without a quorum, fall back to the local state.
     drop(timeout(ANSWER_MAX / 2, cluster.store().read()).await);
     cluster.follow_succession().map_err(|err| unkept(&err))?;
     let step = cluster.0.pki.authorities().step();
     answer(&Followed { step })
 }
 
-/// Takes the next step that an administrator decides.
+/// Begins or finishes the rotation.
 pub(super) async fn change(
     Shared(cluster): Shared<Cluster>,
     body: Bytes,
 ) -> Result<Response, Failure> {
     let wanted: Wanted = read(&body)?;
     cluster.must_lead()?;
-    // A server that joins meanwhile would be asked by nobody whether it has followed.
+    // Block joins meanwhile: a server that joined now would be missed by the readiness check.
     let changing = cluster.0.changing.lock().await;
     match wanted.what {
         Change::Begin => cluster.introduce_ca().await?,
@@ -106,7 +107,7 @@ pub(super) async fn change(
 }
 
 impl Cluster {
-    /// Brings this server's CAs in line with the state. Returns whether there was news.
+    /// Updates this server's CAs to the rotation step in the state. Returns whether anything changed.
     ///
     /// # Errors
     /// As for [`Pki::follow`](crate::pki::Pki::follow).
@@ -116,18 +117,16 @@ impl Cluster {
         };
         let is_news = self.0.pki.follow(&to)?;
         if is_news {
-            tracing::info!(
-                stage = to.stage.word(),
-                "following the change of the cluster's CA"
-            );
+            tracing::info!(stage = to.stage.word(), "applied a CA rotation step");
         }
         Ok(is_news)
     }
 
-    /// Lets go of the old CA once every server shows the new one; on the leader, again and again.
+    /// Retires the old CA once every server presents a certificate from the new one. The leader calls this
+    /// periodically.
     ///
     /// # Errors
-    /// Why that could not be written.
+    /// If the write fails.
     pub(crate) async fn settle_succession(&self) -> Result<(), Status> {
         let state = self.store().state();
         let Some(Succession { step, stage }) = Succession::read(&state) else {
@@ -145,11 +144,11 @@ impl Cluster {
         }
         self.go_on_to(step + 1, Stage::Settled { ca }, Vec::new())
             .await?;
-        tracing::info!("the cluster's old CA is trusted no more");
+        tracing::info!("the cluster's old CA is no longer trusted");
         Ok(())
     }
 
-    /// Makes a new CA, which is trusted from now on.
+    /// Creates a new CA and adds it to the trusted CAs.
     async fn introduce_ca(&self) -> Result<(), Status> {
         let (list, _) = self.view().await?;
         let state = self.store().state();
@@ -157,8 +156,7 @@ impl Cluster {
         match found.as_ref().map(|found| &found.stage) {
             Some(Stage::Introduced { .. }) => return Ok(()),
             Some(Stage::InUse { .. }) => {
-                let why =
-                    "the old CA is still being replaced: see skiff cluster rotate-ca --status";
+                let why = "the previous CA rotation is still in progress: see skiff cluster rotate-ca --status";
                 return Err(refuse(why));
             }
             Some(Stage::Settled { .. }) | None => {}
@@ -170,12 +168,12 @@ impl Cluster {
                 .filter(|one| one.format < FOLLOWED_SINCE);
             let older: Vec<&str> = older.map(|one| one.name.as_str()).collect();
             return Err(refuse(format!(
-                "these servers are of a version that cannot follow; upgrade them first: {}",
+                "these servers are too old to support CA rotation; upgrade them first: {}",
                 older.join(", ")
             )));
         }
-        // Whoever has deleted the Secret does not set the servers back, and agents may have certificates of the
-        // CA that was in it.
+        // If the rotation Secret was deleted, continue from the local step and reuse the CA that it held, because
+        // agents may already have certificates from that CA.
         let own = self.0.pki.authorities();
         let step = found.map_or(0, |found| found.step).max(own.step()) + 1;
         let (ca, key) = match own.introduced() {
@@ -186,11 +184,11 @@ impl Cluster {
         let stage = Stage::Introduced { ca, key };
         self.go_on_to(step, stage, name.into_iter().collect())
             .await?;
-        tracing::info!("a new CA was made for the cluster; the old one is trusted as well");
+        tracing::info!("created a new cluster CA; the old one is still trusted");
         Ok(())
     }
 
-    /// Has the servers show certificates of the new CA.
+    /// Switches the servers to certificates from the new CA.
     async fn use_new_ca(&self, force: bool) -> Result<(), Status> {
         let (list, _) = self.view().await?;
         let state = self.store().state();
@@ -199,15 +197,15 @@ impl Cluster {
             Some((step, Stage::Introduced { ca, .. })) => (step, ca),
             Some((_, Stage::InUse { .. })) => return Ok(()),
             Some((_, Stage::Settled { .. })) | None => {
-                let why = "there is no new CA; begin with: skiff cluster rotate-ca";
+                let why = "no CA rotation is in progress; start one with: skiff cluster rotate-ca";
                 return Err(refuse(why));
             }
         };
         let late = self.behind(&list.members, step).await;
         if !late.is_empty() {
             return Err(refuse(format!(
-                "these servers do not have the new CA yet and would be locked out: {}; start them, or remove \
-                 those that are gone: skiff cluster remove NAME",
+                "these servers do not have the new CA yet and would be locked out: {}; start them, or \
+                     remove those that no longer exist: skiff cluster remove NAME",
                 names(&late)
             )));
         }
@@ -215,18 +213,17 @@ impl Cluster {
         let late = dependents(&state, &own.signing().hash());
         if !force && !late.is_empty() {
             return Err(refuse(format!(
-                "these nodes have no certificate of the new CA yet and would be locked out: {}; start their \
-                 agents, and upgrade those of an older version, or leave them behind with --force: they need \
-                 a new token then",
+                "these nodes have no certificate from the new CA yet and would be locked out: {}; start \
+                     their agents and upgrade outdated ones, or use --force and rejoin them with a new token",
                 names(&late)
             )));
         }
         let old = own.shown().pem().to_owned();
-        // All of them name the old CA.
+        // Every existing join token contains the hash of the old CA.
         let tokens = token::revoke_all(&state);
         self.go_on_to(step + 1, Stage::InUse { ca, old }, tokens)
             .await?;
-        tracing::info!("the servers show certificates of the new CA from now on");
+        tracing::info!("the servers now present certificates from the new CA");
         Ok(())
     }
 
@@ -236,11 +233,11 @@ impl Cluster {
         if self.propose(more).await? {
             return Ok(());
         }
-        let why = "somebody else has changed the same objects; try again";
+        let why = "the objects were changed concurrently; try again";
         Err(retry(Reason::ServiceUnavailable, why.to_owned()))
     }
 
-    /// The servers that have not followed to a step, by name. One that does not answer is one of them.
+    /// Names of the servers that have not reached `step`, including unreachable ones.
     async fn behind(&self, members: &Members, step: u64) -> Vec<String> {
         let asked = members.values().map(async |member| {
             let has_followed = self
@@ -295,9 +292,9 @@ fn parties(names: impl IntoIterator<Item = String>, late: &[String]) -> Vec<Part
     names.into_iter().map(party).collect()
 }
 
-/// Some names in one line, and how many more there are.
+/// Formats a list of names on one line, abbreviating a long list.
 fn names(all: &[String]) -> String {
-    /// Longer lists are for `--status`.
+    /// Maximum number of names to show. `--status` shows them all.
     const SHOWN: usize = 10;
     let shown = all.get(..SHOWN).unwrap_or(all).join(", ");
     match all.len().saturating_sub(SHOWN) {

@@ -243,7 +243,7 @@ async fn who_may_not_join_is_told_why() {
     let past = json!({"name": "b", "address": "127.0.0.1:7001",
         "formats": {"oldest": 0, "newest": 0}});
     let cases = [
-        (&agents, applicant("b", 7001), 401, "a server cannot join"),
+        (&agents, applicant("b", 7001), 401, "not valid for a server"),
         (&late, applicant("b", 7001), 401, "expired"),
         (&unknown, applicant("b", 7001), 401, "not known"),
         (
@@ -276,7 +276,7 @@ async fn who_may_not_join_is_told_why() {
         path: "/skiff/v1/join",
         token: Some(&servers),
     };
-    refused(ask.post(&request).await, 401, "an agent cannot join");
+    refused(ask.post(&request).await, 401, "not valid for an agent");
     a.server.stop().await;
 }
 
@@ -331,11 +331,11 @@ async fn servers_leave_and_the_last_one_stays() {
         ("remove", json!({"name": "a"}), 409, "is the last"),
         ("remove", forced, 409, "is the last"),
         ("remove", json!({"name": "c"}), 404, "the servers are a, b"),
-        ("remove", json!({}), 400, "name the server"),
+        ("remove", json!({}), 400, "specify the server"),
         ("promote", json!({"name": "b"}), 409, "has not caught up"),
-        ("promote", json!({"name": "a"}), 409, "has a vote already"),
-        ("transfer", json!({}), 409, "no other server"),
-        ("transfer", json!({"to": "b"}), 409, "has no vote"),
+        ("promote", json!({"name": "a"}), 409, "is already a voter"),
+        ("transfer", json!({}), 409, "no other voter"),
+        ("transfer", json!({"to": "b"}), 409, "is not a voter"),
     ];
     for (verb, body, code, words) in cases {
         refused(post(verb, body).await, code, words);
@@ -445,11 +445,11 @@ async fn a_server_that_cannot_join_says_what_to_do() {
         ),
         (
             with(&|one| one.token = Some(foreign.clone())),
-            "has not the CA that the token was made for",
+            "has a different CA than the join token",
         ),
         (
             with(&|one| one.token = Some(agents.clone())),
-            "a server cannot join",
+            "not valid for a server",
         ),
     ];
     for (invitation, words) in cases {

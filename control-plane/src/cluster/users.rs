@@ -1,4 +1,5 @@
-//! `POST /skiff/v1/users`: a kubeconfig with a new certificate. The key is in the answer and nowhere else.
+//! `POST /skiff/v1/users`: issues a user certificate and returns it in a kubeconfig. The private key is only in the
+//! response and is never stored.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::join::{Failure, read};
 use crate::members::{self, urls, write_format};
 use crate::pki::kubeconfig;
 
-/// No CA lives longer.
+/// Maximum certificate lifetime. No CA is valid for longer.
 const LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 #[derive(Deserialize)]
@@ -28,7 +29,7 @@ struct Wanted {
     name: String,
     groups: Vec<String>,
     ttl_seconds: u64,
-    /// The URL that the kubeconfig leads to.
+    /// The server URL to put in the kubeconfig.
     server: String,
 }
 
@@ -53,12 +54,15 @@ pub(super) async fn add(
         .map_err(bad)?;
     let life = Duration::from_secs(ttl_seconds);
     if life.is_zero() || life > LIFE_MAX {
-        return Err(bad("a certificate lives between a second and ten years".to_owned()).into());
+        return Err(bad(
+            "the certificate lifetime must be between one second and ten years".to_owned(),
+        )
+        .into());
     }
     let members = members::of(&cluster.store().state());
     if write_format(&members) < Kind::Role.info().since {
         return Err(
-            bad("a server is of a version without users; upgrade it first".to_owned()).into(),
+            bad("a server is too old to support users; upgrade it first".to_owned()).into(),
         );
     }
     let authorities = cluster.0.pki.authorities();
@@ -68,7 +72,7 @@ pub(super) async fn add(
         .issue_client(&name, &record.key().name, life);
     let (certificate, key) =
         issued.map_err(|err| Status::failure(Reason::InternalError, err.to_string()))?;
-    Entry::of(&extensions).remark(format!("user {name:?} in the groups {groups:?}"));
+    Entry::of(&extensions).remark(format!("user {name:?} with groups {groups:?}"));
     let expires = record.meta().created.after(life).rfc3339();
     cluster.propose(vec![Write::create(record)]).await?;
     let kubeconfig = kubeconfig::render(

@@ -1,5 +1,5 @@
-//! Lets nobody in, and nobody stay, who shows a node's certificate that is not good any more, or a join
-//! token that was made for another CA.
+//! Revocation check: rejects requests and closes connections that use a revoked node certificate, and rejects join
+//! tokens issued for another CA.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,27 +21,27 @@ use crate::members::{self, write_format};
 use crate::pki::Authorities;
 use crate::token::Token;
 
-/// Open connections are looked at so often: within this, a removed node is cut off.
+/// Interval at which open connections are checked, and so the longest time that a removed node stays connected.
 const LOOK: Duration = Duration::from_secs(1);
-/// Refusals that are remembered, so that each is told once; more of them are told again.
+/// Maximum number of rejections remembered to avoid duplicate log lines. When it is reached, they are all forgotten.
 const TOLD_MAX: usize = 1024;
-/// Seconds after which a server that could not find out may be asked again.
+/// `Retry-After` for a request whose certificate could not be checked.
 const RETRY_SECONDS: u32 = 1;
 
-/// Looks at the certificates of nodes. Cheap to clone.
+/// Checks node certificates for revocation. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Warden {
     store: Store,
-    /// Join tokens name the CA that the servers show certificates of.
+    /// Used to check that a join token names the CA that the servers currently present.
     authorities: watch::Receiver<Arc<Authorities>>,
     told: Arc<Mutex<Told>>,
 }
 
-/// Who was refused, with which key, and why.
+/// The rejections that were already logged, by user and key.
 type Told = BTreeMap<(String, Option<KeyHash>), Refusal>;
 
-/// A request brings its [`Identity`] and its [`KeyHash`] as extensions; one that another server vouches for may
-/// lack the latter.
+/// Reads the [`Identity`] and [`KeyHash`] from the request's extensions. A request forwarded by another server may have
+/// no key hash.
 impl Gate for Warden {
     type Held = ();
 
@@ -50,8 +50,7 @@ impl Gate for Warden {
         let Some(who) = extensions.get::<Identity>() else {
             let token = auth::bearer(request.headers()).and_then(Token::parse);
             if token.is_some_and(|token| !self.is_of_this_ca(&token)) {
-                let why =
-                    "the join token was made for another CA; make a new one: skiff token create";
+                let why = "the join token was issued for a different CA; create a new one: skiff token create";
                 return Err(reply::status(&Status::failure(Reason::Unauthorized, why)));
             }
             return Ok((request, ()));
@@ -74,14 +73,14 @@ impl Gate for Warden {
     }
 }
 
-/// What somebody gets on a connection whose certificate is not good: the reason, whatever is asked.
+/// A handler for connections with a rejected certificate. It responds to every request with the reason.
 pub(crate) fn refusing(user: &str, refusal: Refusal) -> Handler {
     let status = refused(user, refusal);
     Handler::new(move |_| std::future::ready(reply::status(&status)))
 }
 
 impl Warden {
-    /// The warden of a cluster with these CAs.
+    /// Creates the check for a cluster with the given CAs.
     pub(crate) fn new(store: Store, authorities: watch::Receiver<Arc<Authorities>>) -> Self {
         Self {
             store,
@@ -94,26 +93,28 @@ impl Warden {
         token.ca_hash() == self.authorities.borrow().shown().hash()
     }
 
-    /// Whether the node's certificate is refused from the beginning. If no leader can say so, it is not.
+    /// Checks a node's certificate on a new connection. Accepts it if the check needs a leader and there is none.
     pub(crate) async fn first_look(&self, node: &str, key: &KeyHash) -> Option<Refusal> {
         self.ask(node, Some(key)).await.unwrap_or(None)
     }
 
-    /// Waits until the node's certificate is refused; that may be at once. Meanwhile a name that
-    /// belongs to nobody yet becomes this key's.
+    /// Waits until the node's certificate is revoked, returning immediately if it already is. Meanwhile binds an
+    /// unbound node name to this key.
     pub(crate) async fn refusal(&self, node: &str, key: &KeyHash) -> Refusal {
         loop {
             match self.ask(node, Some(key)).await {
                 Ok(Some(refusal)) => return refusal,
                 Ok(None) => self.claim(node, key).await,
-                // Without a leader nobody can have removed it since.
-                Err(err) => tracing::debug!(node, error = %err, "cannot look at the certificate"),
+                // Keep the connection: without a leader, the node cannot be removed.
+                Err(err) => {
+                    tracing::debug!(node, error = %err, "cannot check the node's certificate")
+                }
             }
             tokio::time::sleep(LOOK).await;
         }
     }
 
-    /// Why the node is refused, if it is.
+    /// Returns the reason for rejecting the node, if any.
     async fn ask(&self, node: &str, key: Option<&KeyHash>) -> Result<Option<Refusal>, ReadError> {
         let look = |state: &State| match standing(node, key, state) {
             Standing::Refused(refusal) => Some(refusal),
@@ -123,7 +124,7 @@ impl Warden {
         if found.is_none() || self.store.is_leader() {
             return Ok(found);
         }
-        // A node that joined just now may be ahead of this server.
+        // The local state may not include a node that has just joined, so check the latest state.
         Ok(look(&self.store.read().await?))
     }
 
@@ -140,28 +141,28 @@ impl Warden {
         }
         let mut draft = Draft::of(found);
         draft.annotate(PUBLIC_KEY, Some(&key.to_string()));
-        // Whatever goes wrong, or whoever is faster: the next look finds out.
+        // After a failure or conflict, the next check retries.
         match self
             .store
             .propose(draft.write().into_iter().collect())
             .await
         {
-            Ok(_) => tracing::info!(node, "the node's name belongs to its key from now on"),
-            Err(err) => tracing::debug!(node, error = %err, "cannot write down the node's key"),
+            Ok(_) => tracing::info!(node, "bound the node's name to its key"),
+            Err(err) => tracing::debug!(node, error = %err, "cannot record the node's key"),
         }
     }
 
-    /// Says once who is refused and why.
+    /// Logs a rejection, unless it was already logged.
     pub(crate) fn tell(&self, who: &str, key: Option<&KeyHash>, refusal: Refusal) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         if told.len() >= TOLD_MAX {
             told.clear();
         }
         if told.insert((who.to_owned(), key.cloned()), refusal) != Some(refusal) {
-            tracing::info!(who, reason = refusal.word(), "a certificate was refused");
+            tracing::info!(who, reason = refusal.word(), "rejected a certificate");
         }
     }
-    /// Whoever has joined anew is told of again.
+    /// Forgets a user's logged rejections after it has rejoined, so that a new one is logged again.
     pub(crate) fn forget(&self, who: &str) {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         told.retain(|(told, _), _| told != who);

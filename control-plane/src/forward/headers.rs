@@ -1,5 +1,5 @@
-//! What a forwarded request carries beside itself: who the client is. Such headers count on the
-//! servers' own connections only, and are dropped from whatever a client sends.
+//! Headers that carry the client's identity on a forwarded request. They are trusted only on server-to-server
+//! connections, and are stripped from client requests before forwarding.
 
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, Request, Response};
@@ -7,23 +7,22 @@ use http::{HeaderMap, Request, Response};
 use crate::auth::{Identity, Origin};
 use crate::credentials::KeyHash;
 
-/// Marks a request that was forwarded once: it is never forwarded again.
+/// Marks a forwarded request, so that it is never forwarded again.
 const FORWARDED: HeaderName = HeaderName::from_static("skiff-forwarded");
-/// The client's name.
+/// The client's user name.
 const USER: HeaderName = HeaderName::from_static("skiff-user");
-/// Where the client's connection came from.
+/// The client's IP address.
 const ORIGIN: HeaderName = HeaderName::from_static("skiff-origin");
 /// One of the client's groups.
 const GROUP: HeaderName = HeaderName::from_static("skiff-group");
-/// The hash of the key of the client's certificate.
+/// Hash of the public key in the client's certificate.
 const KEY: HeaderName = HeaderName::from_static("skiff-key");
-/// Marks the answer of a server that does not lead: the request had no effect.
+/// Response header: the server is not the leader, and the request had no effect.
 const NOT_LEADER: HeaderName = HeaderName::from_static("skiff-not-leader");
-/// All of ours begin like this.
+/// Common prefix of these headers.
 const OURS: &str = "skiff-";
 
-/// About one connection, not about a request (RFC 9110, 7.6.1), and what the next connection says
-/// for itself.
+/// Hop-by-hop headers (RFC 9110, 7.6.1), plus those that the next connection sets itself.
 const HOP_BY_HOP: [HeaderName; 11] = [
     header::CONNECTION,
     HeaderName::from_static("keep-alive"),
@@ -38,11 +37,11 @@ const HOP_BY_HOP: [HeaderName; 11] = [
     header::HOST,
 ];
 
-/// Says that a request came from another server, which vouches for the client's identity.
+/// Request extension: another server forwarded the request and vouches for the client's identity.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Forwarded;
 
-/// The headers for the leader; `None` if the client's name has characters that no header may have.
+/// Builds the headers to send to the leader; `None` if the client's name or a group is not a valid header value.
 pub(crate) fn outgoing(sent: &HeaderMap, client: Option<&Identity>) -> Option<HeaderMap> {
     let mut headers = sent.clone();
     strip(&mut headers);
@@ -57,27 +56,27 @@ pub(crate) fn outgoing(sent: &HeaderMap, client: Option<&Identity>) -> Option<He
     Some(headers)
 }
 
-/// Adds where a request came from.
+/// Adds the client's IP address.
 pub(super) fn add_origin(headers: &mut HeaderMap, Origin(address): Origin) {
     if let Ok(value) = HeaderValue::from_str(&address.to_string()) {
         headers.insert(ORIGIN, value);
     }
 }
 
-/// Adds with which key the client has shown who it is.
+/// Adds the hash of the client certificate's key.
 pub(super) fn add_key(headers: &mut HeaderMap, key: &KeyHash) {
     if let Ok(value) = HeaderValue::from_str(&key.to_string()) {
         headers.insert(KEY, value);
     }
 }
 
-/// Whether another server says that it forwards this. Means nothing on a client's connection.
+/// Whether the request is marked as forwarded. Not to be trusted on a client connection.
 pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED)
 }
 
-/// Turns the headers of a forwarded request into what the listener attaches to a client's; whether
-/// they could be read.
+/// Converts the headers of a forwarded request into the extensions that the listener attaches to a direct request.
+/// Returns `false` if the identity is not valid UTF-8.
 pub(crate) fn take_in<B>(request: &mut Request<B>) -> bool {
     let text = |value: &HeaderValue| String::from_utf8(value.as_bytes().to_vec()).ok();
     let headers = request.headers();
@@ -110,17 +109,17 @@ pub(crate) fn take_in<B>(request: &mut Request<B>) -> bool {
     true
 }
 
-/// Marks an answer: this server does not lead and did nothing.
+/// Marks a response as coming from a non-leader that did not process the request.
 pub(super) fn mark_not_leader(headers: &mut HeaderMap) {
     headers.insert(NOT_LEADER, HeaderValue::from_static("1"));
 }
 
-/// Whether an answer says that the server does not lead and did nothing.
+/// Whether a response came from a non-leader that did not process the request.
 pub(super) fn is_not_leader<B>(response: &Response<B>) -> bool {
     response.headers().contains_key(NOT_LEADER)
 }
 
-/// Drops what concerns one connection only, and everything that only servers may say.
+/// Removes hop-by-hop headers and all headers that only servers may set.
 pub(crate) fn strip(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = headers
         .get_all(header::CONNECTION)

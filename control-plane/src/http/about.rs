@@ -1,4 +1,4 @@
-//! What is asked about the API itself: health, version, discovery, schemas, and the client's own rights.
+//! Endpoints that serve no stored objects: health, version, discovery, schemas, metrics and access reviews.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ use super::{Api, access, discovery, metrics, not_allowed, not_found, openapi};
 use crate::audit::Entry;
 use crate::auth::{What, Who, permit};
 
-/// How long an answer to "are you ready" is good for others who ask.
+/// How long the result of a readiness check is cached.
 const READY_FOR: Duration = Duration::from_millis(100);
 
-/// What `/readyz` says of a server that has no space for more.
-const DISK_FULL: &str = "the disk is full: reads are answered, larger writes are refused; make space in \
-                         the data directory's file system";
+/// Body of the `/readyz` response when the server's disk is full.
+const DISK_FULL: &str = "the disk is full: reads are served, but larger writes are refused; free space in the data directory's \
+     file system";
 
 impl Api {
-    /// Answers what is asked about the API itself.
+    /// Authorizes and handles a request for any route other than stored objects.
     pub(super) async fn about(
         &self,
         route: &Route,
@@ -96,7 +96,7 @@ impl Api {
         permit(&self.store, who, &what).await
     }
 
-    /// Ready means that reads and writes would be answered; alive, that anything is.
+    /// Handles a health check. `/readyz` succeeds if reads and writes would be served; liveness checks always succeed.
     async fn health(&self, path: &str) -> Response {
         let trouble = match path.starts_with("/readyz") {
             false => None,
@@ -122,7 +122,7 @@ impl Api {
     }
 }
 
-/// Answers questions about the API itself.
+/// Serves the discovery and OpenAPI routes; `None` for an unknown group or version, or any other route.
 fn describe(route: &Route, headers: &http::HeaderMap, state: &State) -> Option<Response> {
     match route {
         Route::Root => Some(discovery::root(state)),

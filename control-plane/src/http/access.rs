@@ -1,5 +1,5 @@
-//! Reviews: questions about rights and identities that are answered without anything being stored.
-//! `kubectl auth can-i` and `auth whoami` ask them, and programs that let the cluster judge their own clients.
+//! Access and token reviews: queries about permissions and identities that store nothing. They are used by `kubectl
+//! auth can-i`, `kubectl auth whoami` and programs that delegate authentication or authorization to the cluster.
 
 use std::collections::BTreeSet;
 
@@ -20,20 +20,20 @@ use super::{Api, body, create, is_heavy};
 use crate::auth::{Attributes, Identity, What, Who, authorize};
 use crate::authn::account::AUDIENCES;
 
-/// A kind of question.
+/// The kind of a review request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Review {
-    /// May I do this?
+    /// `SelfSubjectAccessReview`: whether the caller may perform an action.
     Access,
-    /// What may I do?
+    /// `SelfSubjectRulesReview`: the rules that apply to the caller.
     Rules,
-    /// Who am I?
+    /// `SelfSubjectReview`: the caller's identity.
     Subject,
-    /// May somebody do this?
+    /// `SubjectAccessReview`: whether a given user may perform an action.
     OthersAccess,
-    /// May somebody do this in my namespace?
+    /// `LocalSubjectAccessReview`: whether a given user may perform an action in the path's namespace.
     LocalAccess,
-    /// Whose token is this?
+    /// `TokenReview`: the identity that a token belongs to.
     Token,
 }
 
@@ -47,10 +47,10 @@ impl Review {
         Self::Token,
     ];
 
-    /// The review that a path asks for.
+    /// Finds the review kind served at this group, version and resource name.
     pub(super) fn by_path(group: &str, version: &str, plural: &str) -> Option<Self> {
         let is_it = |review: &Self| review.group() == group && review.plural() == plural;
-        // kubectl 1.27 knows `auth whoami` in no later version.
+        // kubectl 1.27 uses at most v1beta1 for `auth whoami`.
         let is_served =
             |review: &Self| version == "v1" || (*review, version) == (Self::Subject, "v1beta1");
         Self::ALL.into_iter().find(is_it).filter(is_served)
@@ -66,7 +66,7 @@ impl Review {
         }
     }
 
-    /// The name of its kind.
+    /// The value of the `kind` field.
     pub(super) const fn kind(self) -> &'static str {
         match self {
             Self::Access => "SelfSubjectAccessReview",
@@ -78,17 +78,17 @@ impl Review {
         }
     }
 
-    /// The name of its kind in paths.
+    /// The plural resource name, as used in paths.
     pub(crate) fn plural(self) -> String {
         format!("{}s", self.singular())
     }
 
-    /// The name for one of them.
+    /// The singular resource name.
     pub(super) fn singular(self) -> String {
         self.kind().to_ascii_lowercase()
     }
 
-    /// Whether its path has a namespace.
+    /// Whether the resource is namespaced or cluster-scoped.
     pub(crate) fn scope(self) -> Scope {
         if self == Self::LocalAccess {
             Scope::Namespaced
@@ -97,16 +97,16 @@ impl Review {
         }
     }
 
-    /// Whether it is about the one who asks. Those need no role.
+    /// Whether the review is about the caller. Such reviews need no role.
     pub(crate) const fn is_own(self) -> bool {
         matches!(self, Self::Access | Self::Rules | Self::Subject)
     }
 }
 
-/// Reads a small body of a type that is not stored.
+/// Reads the small body of a request whose kind is not stored, such as a review.
 ///
 /// # Errors
-/// 400, 413 or 415 if it can't be read.
+/// 400, 413 or 415 if the body cannot be read.
 pub(super) async fn question(
     api_version: &str,
     kind: &str,
@@ -131,10 +131,10 @@ pub(super) async fn question(
     Ok(value)
 }
 
-/// Answers the review in the body. `namespace` is the path's, if it has one.
+/// Evaluates the review in the request body. `namespace` comes from the path and is empty if the path has none.
 ///
 /// # Errors
-/// 400, 413, 415 or 422 if the body is no such question.
+/// 400, 413, 415 or 422 if the body is not a valid review of this kind.
 pub(super) async fn review(
     api: &Api,
     who: &Identity,
@@ -149,7 +149,7 @@ pub(super) async fn review(
     };
     let version = format!("{}/{version}", asked.group());
     let mut review = match asked == Review::Subject {
-        // The question has no fields.
+        // A SelfSubjectReview has no spec, so the body is not read.
         true => {
             json!({"apiVersion": version, "kind": asked.kind(), "metadata": {"creationTimestamp": now().rfc3339()}})
         }
@@ -199,7 +199,7 @@ async fn token(api: &Api, spec: &Value) -> Result<Value, Refused> {
     }
 }
 
-/// What somebody may do. The rights of a node depend on each object, and are no list of rules.
+/// Lists the RBAC rules that apply to `who`. A node's permissions depend on each object and cannot be listed as rules.
 fn rules(who: &Identity, namespace: &str, state: &State) -> Value {
     let is_node = who.node().is_some();
     let all = state
@@ -215,7 +215,7 @@ fn rules(who: &Identity, namespace: &str, state: &State) -> Value {
     json!({"resourceRules": objects, "nonResourceRules": paths, "incomplete": is_node, "evaluationError": error.unwrap_or_default()})
 }
 
-/// The answer of [`authorize`] to a question in words.
+/// Evaluates the `spec` of an access review with [`authorize`] and returns the review's status.
 fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused> {
     let (namespace, action) = match (
         spec.get("resourceAttributes"),
@@ -261,7 +261,7 @@ fn access(who: &Identity, spec: &Value, state: &State) -> Result<Value, Refused>
             json!({"allowed": true, "reason": why})
         }
         (Ok(()), None) => json!({"allowed": true}),
-        // kubectl prints a reason behind its `no`, and scripts compare that word.
+        // Usually give no reason: kubectl prints it after `no`, and scripts compare the output with that word.
         (Err(_), _) => match state.policy().missing_role(who.subject(), namespace) {
             Some(role) => json!({"allowed": false, "reason": format!("RBAC: {role}")}),
             None => json!({"allowed": false}),
@@ -299,7 +299,7 @@ fn decide(
     };
     let method = action.verb.to_ascii_uppercase();
     let what = match action.path {
-        // Other paths may be those of the program that asks: only roles speak for them.
+        // Other paths may belong to the program that sent the review, so only RBAC roles decide on them.
         Some(path) if path.starts_with("/skiff/") || who.node().is_some() => What::Path {
             method: &method,
             path,

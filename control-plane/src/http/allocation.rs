@@ -1,9 +1,9 @@
-//! Services get their addresses and ports here, one after the other: what one was given must be in
-//! the state before the next one looks for what is free. Objects that a quota limits take turns, too.
+//! Serializes the allocation of Service addresses and ports: one allocation must be in the state before the next
+//! searches for free ones. Writes of objects that a quota limits are serialized in the same way.
 //!
-//! All writes come to the leader, so a turn in its memory is enough. A turn is good for one term of
-//! leadership: whatever another leader gave before is in the state by then, and what a deposed one
-//! has not brought into the log by then never gets there (docs/decisions/0014).
+//! All writes go to the leader, so an in-memory lock is enough. The lock is valid for one Raft term: the allocations of
+//! earlier leaders are already in the state, and a deposed leader can no longer append its own to the log
+//! (docs/decisions/0014).
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::Api;
 use super::reply::{Refused, refuse, retry_after};
 use super::store::{RETRY_SECONDS, outcome, unwritable};
 
-/// The right to give addresses, ports and room in quotas.
+/// Holds the exclusive right to allocate addresses, ports and quota during one Raft term.
 pub(super) struct Turn {
     term: u64,
     held: OwnedMutexGuard<()>,
@@ -24,11 +24,12 @@ pub(super) struct Turn {
 }
 
 impl Api {
-    /// Gives a service its addresses and ports, and any object its room in quotas, in a turn that lasts until it
-    /// is written.
+    /// Allocates addresses and ports for a Service, and quota for any object. Returns the lock, if one was needed; hold
+    /// it until the object is written.
     ///
     /// # Errors
-    /// 403 beyond a quota, 503 if this server does not lead, 422 for what is asked for and cannot be had, 500 if nothing is left.
+    /// 403 if a quota is exceeded, 503 if this server is not the leader, 422 if a requested address or port is
+    /// unavailable, 500 if the range is exhausted.
     pub(super) async fn allocate(
         &self,
         part: Option<Subresource>,
@@ -44,7 +45,8 @@ impl Api {
         }
         let held = Arc::clone(&self.services).lock_owned().await;
         let term = self.store.leads_in().ok_or_else(|| {
-            let message = "this server does not lead, and only the leader gives addresses";
+            let message =
+                "this server is not the leader, and only the leader allocates addresses and quota";
             let status = Status::failure(Reason::ServiceUnavailable, message);
             retry_after(status, RETRY_SECONDS)
         })?;
@@ -61,11 +63,11 @@ impl Api {
         Ok((Some(Turn { term, held, quotas }), object))
     }
 
-    /// Proposes one write; `None` if its guard failed. With a turn, that is kept until the outcome
-    /// is in the state, whether or not the client still waits for it.
+    /// Proposes one write; `None` if its guard failed. The allocation lock, if given, is held until the outcome is in
+    /// the state, even if the client disconnects.
     ///
     /// # Errors
-    /// 503, 429, 413, 507 and 504 as the store says.
+    /// 503, 429, 413, 507 or 504, depending on the store's error.
     pub(super) async fn write_in(
         &self,
         turn: Option<Turn>,
@@ -83,7 +85,7 @@ impl Api {
         let outcomes = proposed.await.map_err(|err| {
             refuse(
                 Reason::InternalError,
-                format!("the write was given up: {err}"),
+                format!("the write was aborted: {err}"),
             )
         })?;
         outcome(outcomes.map_err(|err| unwritable(&err))?)

@@ -1,4 +1,4 @@
-//! PATCH with a configuration: server-side apply. Creates the object if there is none.
+//! Server-side apply: PATCH with an apply configuration. Creates the object if it does not exist.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -13,14 +13,14 @@ use super::reply::{Refused, refuse};
 use super::request::{Call, Verb, now};
 use super::{change, create, owner};
 
-/// How often an object may come or go while somebody applies to it.
+/// Maximum number of attempts when the object is concurrently created or deleted.
 const TRIES: usize = 4;
 
-/// Answers the request.
+/// Handles a server-side apply request.
 ///
 /// # Errors
-/// 400 for what is no configuration of the object, 409 for fields that other managers own, 422 without
-/// a field manager, and what admission says.
+/// 400 if the body is not a configuration for this object, 409 for fields owned by other managers, 422 without a field
+/// manager, and any admission error.
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let (key, part) = (call.key()?, call.target.subresource);
     let config = config(call, body).await?;
@@ -48,7 +48,7 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
             (created.await, Reason::AlreadyExists)
         };
         match tried {
-            // It was there a moment ago, or was not.
+            // The object was created or deleted concurrently: retry.
             Err(refused) if part.is_none() && refused.is(missed) => {}
             done => return done,
         }
@@ -56,8 +56,8 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// What applying comes to, in the form in which objects are kept. Whoever applies an empty field owns it all
-/// the same.
+/// Applies `config` to `old` and normalizes the result to its stored form. The manager owns the empty fields that it
+/// applied, even though normalization drops them.
 fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Value, Status> {
     let mut value = ownership::apply(old, config, request)?;
     if request.scope.part != Some(Subresource::Status) {
@@ -67,7 +67,7 @@ fn applied(old: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Va
     Ok(value)
 }
 
-/// A configuration that names a uid is about an object that is gone.
+/// Refuses to create an object from a configuration with a uid: the uid refers to a deleted object.
 fn refuse_successor(call: &Call, config: &Value) -> Result<(), Refused> {
     let uid = at(config, "/metadata/uid").as_str().unwrap_or("");
     if uid.is_empty() {
@@ -80,10 +80,10 @@ fn refuse_successor(call: &Call, config: &Value) -> Result<(), Refused> {
     Err(Status::conflict(call.target.kind(), name, &why).into())
 }
 
-/// The configuration that the request brings.
+/// Reads and validates the apply configuration in the request body.
 async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
     let bytes = body::read(body).await?;
-    // Nearly every client writes its YAML as JSON, which is read faster.
+    // Most clients send JSON as their YAML, and the JSON parser is faster.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
     let of = if is_json {
         BodyType::Json
@@ -115,7 +115,7 @@ async fn config(call: &Call, body: Body) -> Result<Value, Refused> {
     Ok(config)
 }
 
-/// A configuration of the object that says what one of its scale says. A scale has no metadata of its own.
+/// Converts an apply configuration for a Scale into one for the scaled object. A Scale has no metadata of its own.
 fn of_scale(call: &Call, scale: &Value) -> Result<Value, Refused> {
     let text = |field: &str| at(scale, field).as_str().unwrap_or("").to_owned();
     let (version, kind) = (text("/apiVersion"), text("/kind"));

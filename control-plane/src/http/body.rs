@@ -1,5 +1,5 @@
-//! Bodies of requests: read up to a bound, parsed as JSON, YAML or protobuf, checked against the kind's
-//! type. Unknown fields are refused, warned of or dropped, as the client asks.
+//! Request bodies: reads them up to a size limit, parses JSON, YAML or protobuf, and validates the result against the
+//! kind's schema. Unknown fields cause an error or a warning, or are dropped, depending on `fieldValidation`.
 
 use std::time::Duration;
 
@@ -16,28 +16,28 @@ use super::negotiate::{self, BodyType};
 use super::query::Query;
 use super::reply::{Refused, refuse};
 
-/// Bytes in a body at most, as in Kubernetes: an object of more than this does no store good.
+/// Maximum body size in bytes, as in Kubernetes. Larger objects would strain the store.
 pub(crate) const BODY_MAX: usize = 3 << 20;
 /// How long a client may take to send its body.
 const BODY_WAIT: Duration = Duration::from_secs(60);
 
-/// How much of a body that is too large is read and thrown away.
+/// Maximum number of bytes read and discarded from an oversized body.
 const DISCARDED_MAX: usize = 4 * BODY_MAX;
-/// For how long.
+/// Maximum time spent discarding an oversized body.
 const DISCARD_WAIT: Duration = Duration::from_secs(5);
 
 /// Reads a whole body.
 ///
 /// # Errors
-/// 413 if it is too large, 400 if it breaks off, 504 if it takes too long.
+/// 413 if it is too large, 400 if it is truncated, 504 on timeout.
 pub(crate) async fn read(body: Body) -> Result<Bytes, Refused> {
     read_within(body, BODY_MAX, BODY_WAIT).await
 }
 
-/// Reads a whole body of so many bytes at most, within a time.
+/// Reads a whole body of at most `bytes_max` bytes within `wait`.
 ///
 /// # Errors
-/// 413 if it is too large, 400 if it breaks off, 504 if it takes too long.
+/// 413 if it is too large, 400 if it is truncated, 504 on timeout.
 pub(crate) async fn read_within(
     mut body: Body,
     bytes_max: usize,
@@ -58,16 +58,16 @@ pub(crate) async fn read_within(
             discard(&mut body).await;
             Err(too_large())
         }
-        Ok(Err(err)) => Err(bad(format!("the body of the request broke off: {err}"))),
+        Ok(Err(err)) => Err(bad(format!("cannot read the request body: {err}"))),
         Err(_) => Err(refuse(
             Reason::Timeout,
-            "the body of the request did not come in time",
+            "timed out reading the request body",
         )),
     }
 }
 
-/// Reads on without keeping anything, within bounds: a client that is still sending when its
-/// connection is closed would not read the answer.
+/// Drains the body, up to a size and time limit. A client that is still sending when its connection closes would never
+/// read the error response.
 async fn discard(body: &mut Body) {
     let mut left = DISCARDED_MAX;
     let reading = async {
@@ -77,7 +77,7 @@ async fn discard(body: &mut Body) {
             left = left.saturating_sub(frame.data_ref().map_or(0, Bytes::len));
         }
     };
-    // The answer is the same whether the client came to its end or not.
+    // The response is the same whether or not the client finished sending.
     drop(tokio::time::timeout(DISCARD_WAIT, reading).await);
 }
 
@@ -85,10 +85,10 @@ fn bad(message: impl Into<String>) -> Refused {
     refuse(Reason::BadRequest, message)
 }
 
-/// Reads the object in a body; null if the body is empty.
+/// Reads and parses the object in a body; null if the body is empty.
 ///
 /// # Errors
-/// As for [`read`] and [`parse`], and 415 if the body is a patch or of an unknown type.
+/// As for [`read`] and [`parse`], and 415 if the content type is a patch type or unknown.
 pub(crate) async fn object(headers: &HeaderMap, body: Body) -> Result<Value, Refused> {
     let bytes = read(body).await?;
     if bytes.is_empty() {
@@ -98,21 +98,21 @@ pub(crate) async fn object(headers: &HeaderMap, body: Body) -> Result<Value, Ref
         of @ (BodyType::Json | BodyType::Yaml | BodyType::Protobuf) => parse(&bytes, of),
         BodyType::JsonPatch | BodyType::MergePatch | BodyType::StrategicPatch | BodyType::Apply => {
             Err(negotiate::unsupported(
-                "patches belong into a PATCH request",
+                "patch content types require the PATCH method",
             ))
         }
     }
 }
 
-/// Parses a body. JSON patches are lists, everything else is a map; an empty body is null.
+/// Parses a body. A JSON patch must be a list and anything else a map; an empty body is null.
 ///
 /// # Errors
-/// 400 if it can't be read as what it says it is, or has the wrong shape.
+/// 400 if the body is not valid in its declared format or has the wrong shape.
 pub(crate) fn parse(bytes: &[u8], of: BodyType) -> Result<Value, Refused> {
     if bytes.is_empty() {
         return Ok(Value::Null);
     }
-    // Old clients don't say what they send.
+    // Old clients send protobuf without a Content-Type.
     let is_protobuf = of == BodyType::Json && bytes.starts_with(protobuf::MAGIC);
     let of = if is_protobuf { BodyType::Protobuf } else { of };
     let value: Value = match of {
@@ -141,7 +141,7 @@ pub(crate) fn parse(bytes: &[u8], of: BodyType) -> Result<Value, Refused> {
     }
 }
 
-/// What to do about unknown fields.
+/// How unknown fields are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FieldValidation {
     Ignore,
@@ -150,10 +150,10 @@ pub(crate) enum FieldValidation {
 }
 
 impl FieldValidation {
-    /// Reads the query parameter of that name.
+    /// Parses the `fieldValidation` query parameter.
     ///
     /// # Errors
-    /// 422 for another word.
+    /// 422 for an unsupported value.
     pub(crate) fn parse(query: &Query) -> Result<Self, Refused> {
         match query.get("fieldValidation") {
             Some("Ignore") => Ok(Self::Ignore),
@@ -170,11 +170,11 @@ impl FieldValidation {
     }
 }
 
-/// Brings a whole object into the form of its kind, without unknown fields; returns the warnings about them.
-/// The object is in the [`Resource::internal`] version afterwards.
+/// Normalizes a whole object to its kind's schema, drops unknown fields and returns warnings about them. Converts the
+/// object to the [`Resource::internal`] version.
 ///
 /// # Errors
-/// 400 for a wrong type, and with `Strict` for unknown fields.
+/// 400 for a value of the wrong type, and with `Strict` for unknown fields.
 pub(crate) fn check(
     of: &Resource,
     value: &mut Value,
@@ -183,7 +183,7 @@ pub(crate) fn check(
     check_by(Type::conform, of, value, validation)
 }
 
-/// The same for what is a part of an object: a status, or what somebody applies.
+/// Like [`check`], for a partial object: a status update or an apply configuration.
 ///
 /// # Errors
 /// As for [`check`].
@@ -222,11 +222,11 @@ fn check_by<'s>(
     }
 }
 
-/// Refuses malformed quantities and the like in a whole object. Those that the `stored` object has already
-/// pass, so that it can still be updated and deleted; the result has a warning for each.
+/// Rejects malformed values, such as invalid quantities, in a whole object. Defects that the `stored` object already
+/// has are tolerated so that it can still be updated and deleted; a warning is returned for each one in the spec.
 ///
 /// # Errors
-/// 400 for the first new one.
+/// 400 for the first new defect.
 pub(super) fn check_defects(
     of: &Resource,
     stored: Option<&Object>,
@@ -247,7 +247,7 @@ pub(super) fn check_defects(
     Ok(in_spec.map(|defect| defect.message).collect())
 }
 
-/// A body may leave out its type, but not name another one.
+/// Checks that `apiVersion` and `kind` are either absent or match the request path.
 fn expect_type(of: &Resource, value: &Value) -> Result<(), Refused> {
     let info = of.kind().info();
     let text = |field: &str| value.get(field).and_then(Value::as_str).unwrap_or("");

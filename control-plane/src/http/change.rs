@@ -1,8 +1,7 @@
-//! UPDATE and PATCH, of objects, their status, their scale and their resources.
+//! UPDATE and PATCH of objects and of their subresources, such as status, scale and resize.
 //!
-//! Each is a function of the object as it is now. Where the write's guard fails, the function runs
-//! again on the newer object: a request that named a resourceVersion is then refused by admission,
-//! one that did not has lost nothing.
+//! Each change is a function of the current object. If the write's guard fails, the function runs again on the newer
+//! object. Admission then refuses a request that specified a resourceVersion; any other request goes through.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -23,25 +22,25 @@ use super::request::Call;
 use super::{apply, create, owner};
 use crate::auth::Change;
 
-/// How often a change is tried again when somebody else wrote in between. Each try that fails
-/// means that another write succeeded; so many in a row mean a fight.
+/// Maximum number of attempts when concurrent writes conflict. Each failed attempt means that another write succeeded,
+/// so this many in a row indicate competing writers.
 const TRIES: usize = 16;
 
-/// Answers a PUT.
+/// Handles a PUT.
 ///
 /// # Errors
-/// 400 and 415 for a body that can't be read, 404 if there is no such object, 409 if it changed
-/// since the revision that the body names, and what admission says.
+/// 400 or 415 for an unreadable body, 404 if the object does not exist, 409 if it has changed since the body's
+/// resourceVersion, and any admission error.
 pub(super) async fn update(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = create::value(call, body).await?;
     check(call, &mut value)?;
     change(call, |_| Ok(value.clone())).await
 }
 
-/// Answers a PATCH.
+/// Handles a PATCH.
 ///
 /// # Errors
-/// As for a PUT, and 422 if the patch does not apply.
+/// As for a PUT, and 422 if the patch cannot be applied.
 pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> {
     let of = negotiate::body_type(&call.headers)?;
     let dialect = match of {
@@ -75,7 +74,7 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
         let mut value = patch::apply(dialect, call.target.of.schema(), old, patch.clone())
             .map_err(Status::from)?;
         if dialect == Dialect::Strategic {
-            // Such a patch changes a typed object: what type the patch names does not matter.
+            // A strategic merge patch cannot change the type: ignore any `apiVersion` and `kind` in it.
             of.into_iter()
                 .for_each(|(field, was)| set(&mut value, field, was));
         }
@@ -85,7 +84,7 @@ pub(super) async fn patch(call: &Call, body: Body) -> Result<Response, Refused> 
     .await
 }
 
-/// Checks types and unknown fields; a Scale is checked by its admission.
+/// Validates field types and handles unknown fields. A Scale is validated during admission instead.
 fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
     let (of, validation) = (&call.target.of, FieldValidation::parse(&call.query)?);
     call.warn(match call.target.subresource {
@@ -98,11 +97,11 @@ fn check(call: &Call, value: &mut Value) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Changes the object by a function from its value to the one that the client wants. Whoever applies is
-/// given the whole object, also where the path leads to its scale.
+/// Updates the object to the value that `wanted` computes from its current value. For server-side apply, `wanted`
+/// receives the whole object even on the scale subresource.
 ///
 /// # Errors
-/// 404 if there is no such object, what the function and admission say.
+/// 404 if the object does not exist, and any error from `wanted` or admission.
 pub(super) async fn change(
     call: &Call,
     mut wanted: impl FnMut(Value) -> Result<Value, Refused>,
@@ -142,7 +141,7 @@ pub(super) async fn change(
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// What the client wants, as webhooks and admission leave it.
+/// Computes the requested object and runs it through webhooks and admission.
 async fn admitted(
     call: &Call,
     state: &State,
@@ -151,7 +150,7 @@ async fn admitted(
 ) -> Result<Object, Refused> {
     let (of, part) = (&call.target.of, call.target.subresource);
     if old.kind() == Kind::Event {
-        // The errors of a patch tell what an object holds, and a node may not read the Events of others.
+        // Authorize first: patch errors can reveal an object's content, and a node may not read other nodes' Events.
         call.authorize_change(Change::Update(old, old), state)?;
     }
     let request = call.admission(state, owner::writer(call)?);
@@ -195,7 +194,7 @@ async fn admitted(
     Ok(new)
 }
 
-/// What the path shows of an object, in the version in which it is admitted.
+/// The object as the request path exposes it (a Scale or the whole object), in the version used for admission.
 fn shown(call: &Call, object: &Object) -> Value {
     match call.target.subresource {
         Some(Subresource::Scale) => admit::read_scale(&call.target.of, object),

@@ -1,4 +1,4 @@
-//! CREATE: admission against the state, then one guarded write.
+//! CREATE: runs admission against the current state, then proposes one guarded write.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,14 +19,14 @@ use super::reply::{Refused, refuse};
 use super::request::Call;
 use crate::auth::Change;
 
-/// Tries at one create: a generated name may be taken, and a namespace may change while webhooks are asked. A second
-/// try is rare, an eighth means that something else is wrong.
+/// Maximum number of attempts: a generated name may be taken, or the namespace may change while webhooks run. Even a
+/// second attempt is rare.
 const TRIES: usize = 8;
 
-/// Answers a POST to a collection.
+/// Handles a POST to a collection.
 ///
 /// # Errors
-/// 400 and 415 for a body that can't be read, what admission says, 409 if the object exists.
+/// 400 or 415 for an unreadable body, 409 if the object exists, and any admission error.
 pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut value = value(call, body).await?;
     let validation = FieldValidation::parse(&call.query)?;
@@ -34,12 +34,12 @@ pub(super) async fn answer(call: &Call, body: Body) -> Result<Response, Refused>
     from_value(call, value).await
 }
 
-/// Creates an object whose types are checked, and answers with it.
+/// Creates an object from a value that has passed schema validation, and responds with it.
 ///
 /// # Errors
-/// What admission says, 409 if the object exists.
+/// 409 if the object exists, and any admission error.
 pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Refused> {
-    // A client that can't read the answer learns that before anything is written.
+    // Reject an unsupported Accept header before anything is written.
     call.encoder()?;
     let dry_run = call.dry_run()?;
     body::check_defects(&call.target.of, None, &value)?;
@@ -48,7 +48,7 @@ pub(super) async fn from_value(call: &Call, value: Value) -> Result<Response, Re
     written(call, StatusCode::CREATED, &object)
 }
 
-/// Says what Pod Security thinks of an admitted object: to whoever asked, and in the log.
+/// Reports the Pod Security findings for an admitted object: warnings to the client, audit violations to the log.
 pub(super) fn remark(call: &Call, state: &State, before: Option<&Object>, now: &Object) {
     let remarks = admit::remarks(state, before, now);
     call.warn(remarks.warnings);
@@ -57,10 +57,10 @@ pub(super) fn remark(call: &Call, state: &State, before: Option<&Object>, now: &
     }
 }
 
-/// The object that a request brings.
+/// Reads the object in the request body.
 ///
 /// # Errors
-/// 400, 413 or 415 if it can't be read.
+/// 400, 413 or 415 if the body cannot be read.
 pub(super) async fn value(call: &Call, body: Body) -> Result<Value, Refused> {
     let value = body::object(&call.headers, body).await?;
     if value.is_null() {
@@ -69,7 +69,7 @@ pub(super) async fn value(call: &Call, body: Body) -> Result<Value, Refused> {
     Ok(value)
 }
 
-/// The answer to a request that lacks its body.
+/// The error for a missing request body.
 pub(super) fn empty() -> Refused {
     refuse(Reason::BadRequest, "the body of the request is empty")
 }
@@ -114,7 +114,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
         if let Some(review) = &review {
             let new = call.target.of.internal().read(&object);
             call.warn(review.validate(&Value::Null, &new).await?);
-            // Webhooks take their time: the namespace may be emptied and removed meanwhile.
+            // Webhooks can be slow and the namespace may be deleted meanwhile, so require it to be unchanged.
             condition = state
                 .get(&Key::cluster(Kind::Namespace, namespace))
                 .map(Write::unchanged);
@@ -134,7 +134,7 @@ async fn create(call: &Call, mut value: Value, dry_run: bool) -> Result<Object, 
     Err(not_created(call, &key, is_conditional))
 }
 
-/// Who has asked for a certificate is for the server to say.
+/// Sets the requesting user on a CertificateSigningRequest, overwriting any that the client supplied.
 fn name_requestor(call: &Call, value: &mut Value) {
     if call.target.kind() == Kind::CertificateSigningRequest
         && let Some(Value::Object(spec)) = value.get_mut("spec")
@@ -145,11 +145,11 @@ fn name_requestor(call: &Call, value: &mut Value) {
     }
 }
 
-/// Why a write has failed: the name is taken, the namespace has changed during a review, or the kind's definition is
-/// gone.
+/// The error for a failed create: the name is taken, the namespace or quota changed concurrently, or the kind's
+/// CustomResourceDefinition was deleted.
 fn not_created(call: &Call, key: &Key, is_conditional: bool) -> Refused {
     if (is_conditional || key.kind.is_custom()) && call.api.store.state().get(key).is_none() {
-        let why = "the object, its namespace, its quota or its definition has changed meanwhile; please try again";
+        let why = "the object, its namespace, its quota or its definition was modified concurrently; please try again";
         return refuse(Reason::Conflict, why);
     }
     Status::already_exists(key.kind, &key.name).into()

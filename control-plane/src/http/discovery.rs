@@ -1,5 +1,5 @@
-//! What is served: `/version`, `/api`, `/apis`, the resource lists and aggregated discovery, all
-//! derived from the table of kinds and the CustomResourceDefinitions.
+//! API discovery: `/version`, `/api`, `/apis`, the resource lists and aggregated discovery. All are derived from the
+//! table of built-in kinds and the CustomResourceDefinitions.
 
 use std::cmp::Reverse;
 
@@ -16,7 +16,7 @@ use super::negotiate::{self, Discovery};
 use super::path::GroupVersion;
 use super::{metrics, reply};
 
-/// What can be done with objects of every kind.
+/// The verbs that stored kinds support.
 const VERBS: [&str; 8] = [
     "create",
     "delete",
@@ -28,13 +28,13 @@ const VERBS: [&str; 8] = [
     "watch",
 ];
 
-/// Groups without kinds of their own. They answer [`Review`]s.
+/// API groups that have no stored kinds and serve only [`Review`]s.
 const OTHER_GROUPS: [&str; 2] = ["authentication.k8s.io", "authorization.k8s.io"];
 
-/// The commit of this build; empty for development builds and where nobody knows it.
+/// The Git commit of this build; empty for development builds or if unknown.
 const COMMIT: &str = env!("SKIFF_COMMIT");
 
-/// `/`.
+/// Serves `/`: the list of top-level paths.
 pub(super) fn root(state: &State) -> Response {
     let fixed =
         "/api /api/v1 /apis /healthz /livez /metrics /openapi/v2 /openapi/v3 /readyz /version";
@@ -51,9 +51,9 @@ pub(super) fn root(state: &State) -> Response {
     reply::value(StatusCode::OK, &json!({"paths": paths}))
 }
 
-/// `/version`.
+/// Serves `/version`.
 pub(super) fn version() -> Response {
-    // The commit's time, so that the same commit gives the same binary.
+    // Use the commit time as the build date, so that builds are reproducible.
     let seconds: i64 = env!("SKIFF_COMMIT_TIME").parse().unwrap_or(0);
     let version = json!({
         "major": "1",
@@ -77,7 +77,7 @@ fn go_arch() -> &'static str {
     }
 }
 
-/// `/api`, plain or aggregated.
+/// Serves `/api`, in plain or aggregated form.
 pub(super) fn core_versions(headers: &HeaderMap, state: &State) -> Response {
     match negotiate::discovery(headers) {
         Discovery::Plain => {
@@ -93,7 +93,7 @@ pub(super) fn core_versions(headers: &HeaderMap, state: &State) -> Response {
     }
 }
 
-/// `/apis`, plain or aggregated.
+/// Serves `/apis`, in plain or aggregated form.
 pub(super) fn groups(headers: &HeaderMap, state: &State) -> Response {
     let groups = Groups::named(state);
     match negotiate::discovery(headers) {
@@ -107,7 +107,7 @@ pub(super) fn groups(headers: &HeaderMap, state: &State) -> Response {
     }
 }
 
-/// `/apis/apps`.
+/// Serves the description of one API group, such as `/apis/apps`.
 pub(super) fn group(name: &str, state: &State) -> Option<Response> {
     let groups = Groups::named(state);
     let mut group = groups.0.iter().find(|group| group.name == name)?.value();
@@ -116,7 +116,7 @@ pub(super) fn group(name: &str, state: &State) -> Option<Response> {
     Some(reply::value(StatusCode::OK, &group))
 }
 
-/// `/api/v1`, `/apis/apps/v1`.
+/// Serves the resource list of a group version, such as `/api/v1` or `/apis/apps/v1`.
 pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Response> {
     let groups = match version.group.is_empty() {
         true => Groups::core(state),
@@ -142,10 +142,10 @@ pub(super) fn resources(version: &GroupVersion, state: &State) -> Option<Respons
     Some(reply::value(StatusCode::OK, &list))
 }
 
-/// What is served, by group.
+/// The served resources, by API group.
 struct Groups(Vec<Group>);
 
-/// A group, and its kinds by version; the version to prefer comes first.
+/// An API group and its resources by version, preferred version first.
 struct Group {
     name: String,
     versions: Vec<(String, Vec<Resource>)>,
@@ -180,7 +180,7 @@ impl Groups {
         groups
     }
 
-    /// The kinds of a version, which is added if it is new.
+    /// Returns the resource list of a group version, adding the group and version if they are new.
     fn version(&mut self, group: &str, version: &str) -> &mut Vec<Resource> {
         let place = self.0.iter().position(|known| known.name == group);
         let place = place.unwrap_or_else(|| {
@@ -188,20 +188,27 @@ impl Groups {
             self.0.push(Group { name, versions });
             self.0.len() - 1
         });
-        #[expect(clippy::indexing_slicing, reason = "found or added just now")]
+        #[expect(
+            clippy::indexing_slicing,
+            reason = "the index was just found or pushed"
+        )]
         let versions = &mut self.0[place].versions;
         let place = versions.iter().position(|(known, _)| known == version);
         let place = place.unwrap_or_else(|| {
             versions.push((version.to_owned(), Vec::new()));
             versions.len() - 1
         });
-        #[expect(clippy::indexing_slicing, reason = "found or added just now")]
+        #[expect(
+            clippy::indexing_slicing,
+            reason = "the index was just found or pushed"
+        )]
         let (_, kinds) = &mut versions[place];
         kinds
     }
 }
 
-/// Kubernetes' order of versions: `v2` before `v1`, those before `v2beta1`, that before `v1alpha2`, others last.
+/// Sort key for Kubernetes' version priority, highest first: `v2`, `v1`, `v2beta1`, `v1alpha2`, then malformed
+/// versions.
 fn maturity(version: &str) -> (u8, u32, u32) {
     let parts = || {
         let rest = version.strip_prefix('v')?;
@@ -219,7 +226,7 @@ fn maturity(version: &str) -> (u8, u32, u32) {
     parts().unwrap_or_default()
 }
 
-/// A resource whose answers are computed and not stored.
+/// A resource that is computed on request and never stored: reviews and metrics.
 struct Computed {
     plural: String,
     singular: String,
@@ -323,7 +330,7 @@ fn add_names(of: &Resource, value: &mut Value) {
 }
 
 fn verbs(kind: Kind) -> Vec<&'static str> {
-    // All namespaces at once is more than anybody means.
+    // Namespaces have no `deletecollection`: deleting all of them is never intended.
     let left_out = (kind == Kind::Namespace).then_some("deletecollection");
     VERBS
         .into_iter()
@@ -408,7 +415,7 @@ fn aggregated_resource(of: &Resource) -> Value {
     value
 }
 
-/// The answer depends on `Accept`: caches must know.
+/// Adds `Vary: Accept`, so that caches know that the response depends on that header.
 fn vary(mut response: Response) -> Response {
     response
         .headers_mut()

@@ -1,5 +1,5 @@
-//! Objects in the form that the client wants: themselves, rows of a table, or metadata alone.
-//! The plain form copies stored bytes and encodes nothing.
+//! Encodes objects in the form that the client requested: whole objects, table rows or metadata only. The plain form
+//! copies the stored bytes without re-encoding.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -8,24 +8,24 @@ use skiff_api::{Millis, Object, Resource, Revision};
 use super::negotiate::{Form, Include, MetaVersion};
 use super::table;
 
-/// Writes objects of one kind in one form.
+/// Encodes objects of one kind in one form.
 #[derive(Clone, Debug)]
 pub(crate) struct Encoder {
     pub(crate) of: Resource,
     pub(crate) form: Form,
-    /// For the ages in tables.
+    /// Reference time for the age column of tables.
     pub(crate) now: Millis,
 }
 
 impl Encoder {
-    /// Lets the ages in tables count until now: a watch uses one encoder for a long time.
+    /// Updates the reference time for table ages. Needed by watches, which use one encoder for a long time.
     pub(crate) fn catch_up(&mut self) {
         if matches!(self.form, Form::Table(..)) {
             self.now = jiff::Timestamp::now().into();
         }
     }
 
-    /// Appends one object that stands by itself.
+    /// Appends a single object that is not part of a list.
     pub(crate) fn object(&self, object: &Object, out: &mut Vec<u8>) {
         match self.form {
             Form::Plain => self.of.write(object, out),
@@ -38,7 +38,7 @@ impl Encoder {
         }
     }
 
-    /// Appends what comes before the items of a list.
+    /// Appends the JSON that precedes the items of a list.
     pub(crate) fn begin(&self, out: &mut Vec<u8>) {
         match self.form {
             Form::Plain => {
@@ -61,7 +61,7 @@ impl Encoder {
         }
     }
 
-    /// Appends an item of a list; commas are the caller's business.
+    /// Appends one list item. The caller adds the separating commas.
     pub(crate) fn item(&self, object: &Object, out: &mut Vec<u8>) {
         match self.form {
             Form::Plain => self.of.write(object, out),
@@ -70,7 +70,7 @@ impl Encoder {
         }
     }
 
-    /// Appends what comes behind the items of a list.
+    /// Appends the JSON that follows the items of a list.
     pub(crate) fn end(&self, revision: Revision, next: Option<&str>, out: &mut Vec<u8>) {
         out.push(b']');
         match self.form {
@@ -92,7 +92,7 @@ impl Encoder {
         out.extend_from_slice(format!("\"resourceVersion\":\"{revision}\"}}}}").as_bytes());
     }
 
-    /// Appends a bookmark's object: nothing but a revision, in the form of the watch.
+    /// Appends the object of a bookmark event, which carries only a revision, in the watch's form.
     pub(crate) fn bookmark(&self, revision: Revision, ends_initial: bool, out: &mut Vec<u8>) {
         if let Form::Table(..) = self.form {
             self.begin(out);
@@ -158,7 +158,7 @@ fn string(text: &str, out: &mut Vec<u8>) {
     serialize(&text, out);
 }
 
-/// Appends a value; a vector takes every write, and only maps with keys that are no text fail.
+/// Appends `value` as JSON, or `null` if serialization fails. That only happens for maps with non-string keys.
 pub(crate) fn serialize(value: &impl serde::Serialize, out: &mut Vec<u8>) {
     let begun = out.len();
     if serde_json::to_writer(&mut *out, value).is_err() {

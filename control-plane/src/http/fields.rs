@@ -1,4 +1,4 @@
-//! Field selectors by kind: which paths may be asked for, and what an object has there.
+//! Field selectors: which fields each kind supports, and how their values are read from an object.
 
 use serde_json::Value;
 use skiff_api::{FieldSelector, Object, Reason, Resource, Scope, View};
@@ -6,10 +6,10 @@ use skiff_engine::kinds::selectable;
 
 use super::reply::{Refused, refuse};
 
-/// Refuses a selector on fields that the kind doesn't offer.
+/// Rejects a selector that uses fields the kind does not support.
 ///
 /// # Errors
-/// 400 in Kubernetes' words.
+/// 400, with Kubernetes' message.
 pub(crate) fn check(of: &Resource, selector: &FieldSelector) -> Result<(), Refused> {
     let namespaced = of.kind().info().scope == Scope::Namespaced;
     let own = selectable(of);
@@ -34,7 +34,7 @@ pub(crate) fn check(of: &Resource, selector: &FieldSelector) -> Result<(), Refus
     }
 }
 
-/// Whether an object has the fields selected; its bytes are read only if the summary lacks one.
+/// Whether `object` matches the selector. Its JSON is parsed only for fields that are not in its summary.
 pub(crate) fn matches(selector: &FieldSelector, object: &Object) -> bool {
     let mut value = None;
     selector.matches(|path| {
@@ -56,7 +56,8 @@ fn summary(object: &Object, path: &str) -> Option<String> {
 }
 
 fn field(object: &Value, path: &str) -> String {
-    // An event's source is selected by its component, a flag that is not set is false.
+    // Map selector names to JSON paths (an Event's `source` means `source.component`) and pick the default for an
+    // absent field.
     let (path, absent) = match path {
         "source" => ("source.component", ""),
         "spec.hostNetwork" => (path, "false"),

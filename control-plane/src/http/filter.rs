@@ -1,4 +1,4 @@
-//! Which objects of a collection a list, a watch or a deletion is about.
+//! Selects the objects of a collection that a list, watch or delete request applies to.
 
 use skiff_api::{FieldSelector, Key, Kind, LabelSelector, Object, Reason, Scope, Status};
 use skiff_engine::{Change, State};
@@ -9,7 +9,7 @@ use super::path::Target;
 use super::query::Query;
 use super::reply::Refused;
 
-/// A kind, perhaps a namespace or a name, and selectors.
+/// A kind, an optional namespace and name, and label and field selectors.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Filter {
     kind: Kind,
@@ -19,7 +19,7 @@ pub(crate) struct Filter {
     fields: FieldSelector,
 }
 
-/// What a change is to somebody who sees only what a filter lets through.
+/// The watch event that a change produces for a client that sees only the objects matching a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Transition {
     Added(Object),
@@ -28,10 +28,10 @@ pub(crate) enum Transition {
 }
 
 impl Filter {
-    /// Reads the selectors of a request for a collection, or for one object as a collection.
+    /// Builds the filter of a request for a collection, or for a single object treated as a collection.
     ///
     /// # Errors
-    /// 400 for selectors that can't be read or that ask for unknown fields.
+    /// 400 for a malformed selector or an unsupported field.
     pub(crate) fn parse(target: &Target, query: &Query) -> Result<Self, Refused> {
         let bad = |parameter: &str, why: String| {
             let message = format!("unable to parse {parameter}: {why}");
@@ -56,7 +56,7 @@ impl Filter {
         self.kind
     }
 
-    /// Whether an object of the kind passes.
+    /// Whether `object`, which must be of the filter's kind, matches.
     pub(crate) fn passes(&self, object: &Object) -> bool {
         let key = object.key();
         let is = |wanted: &Option<String>, found: &str| {
@@ -68,7 +68,7 @@ impl Filter {
             && (self.fields.is_empty() || fields::matches(&self.fields, object))
     }
 
-    /// The one object that can pass, if the filter names it.
+    /// The key of the only object that can match, if the filter specifies one.
     fn named(&self) -> Option<Key> {
         let name = self.name.as_deref();
         let name = name.or_else(|| self.fields.exact("metadata.name"))?;
@@ -84,12 +84,12 @@ impl Filter {
             .filter(|_| self.kind == Kind::Pod)
     }
 
-    /// The smallest interest that covers the filter.
+    /// The narrowest watch subscription that covers the filter.
     pub(crate) fn interest(&self) -> Interest {
         if let Some(key) = self.named() {
             return Interest::Object(key);
         }
-        // Unbound pods are under no node's interest.
+        // An empty node name selects unscheduled pods, which no per-node subscription covers.
         if let Some(node) = self.node().filter(|node| !node.is_empty()) {
             return Interest::Node(node.into());
         }
@@ -99,7 +99,7 @@ impl Filter {
         }
     }
 
-    /// The objects that pass, behind a key, in the order of keys.
+    /// The matching objects in key order, starting after the key `after`.
     pub(crate) fn select<'a>(
         &'a self,
         state: &'a State,
@@ -127,7 +127,7 @@ impl Filter {
         }
     }
 
-    /// What a change of an object of the kind means to who sees only what passes.
+    /// The watch event that `change` produces under this filter, if any.
     pub(crate) fn transition(&self, change: &Change) -> Option<Transition> {
         let passes = |side: &Option<Object>| side.as_ref().filter(|o| self.passes(o)).cloned();
         match (passes(&change.was), passes(&change.now)) {

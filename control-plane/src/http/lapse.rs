@@ -1,4 +1,5 @@
-//! Watches, followed logs and sessions end when their client is revoked or loses the right to them.
+//! Re-authorizes long-running requests. Watches, followed logs and sessions are terminated when their client is revoked
+//! or loses the required permission.
 
 use std::time::Duration;
 
@@ -10,10 +11,11 @@ use http::StatusCode;
 use super::request::{Call, Verb, now};
 use crate::listener::Talks;
 
-/// Open requests are looked at so often.
+/// Interval between authorization checks of an open request.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Makes a long answer end with its client's rights. Nodes are cut off by the listener.
+/// Terminates a streaming response or session when its client loses access. Nodes are exempt here because the listener
+/// disconnects them.
 pub(super) fn end_with_rights(call: Call, talks: Option<Talks>, answer: Response) -> Response {
     let is_exempt = call.caller.is_none() && (call.who.is_admin() || call.who.node().is_some());
     match talks {
@@ -31,7 +33,7 @@ async fn lapse(call: Call) {
     loop {
         tokio::time::sleep(LOOK).await;
         let is_upheld = call.caller.as_ref().is_none_or(|caller| {
-            // A watch is resumed with the next token. A shell is not, so it outlives its token.
+            // A client resumes a watch with a fresh token. A shell cannot be resumed, so it may outlive its token.
             let has_expired = call.verb == Verb::Watch && caller.real.has_expired(now());
             !has_expired
                 && call

@@ -1,4 +1,4 @@
-//! Lists: from a snapshot, in chunks, so that memory stays flat however long the list is.
+//! LIST: streams a state snapshot in chunks, so that memory use does not depend on the length of the list.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use super::pages::Token;
 use super::reply::{self, Refused};
 use super::{Api, Call};
 
-/// Bytes encoded at a time: enough to be efficient, and a fraction of a millisecond of work
-/// between two chances for others to run.
+/// Bytes encoded per chunk: large enough to be efficient, small enough that other tasks wait only a fraction of a
+/// millisecond.
 const CHUNK: usize = 64 << 10;
 
-/// Answers a LIST.
+/// Handles a LIST.
 ///
 /// # Errors
-/// 400 and 422 for options that make no sense, 410 for a revision that is no longer there.
+/// 400 or 422 for invalid options, 410 for a revision that is no longer available.
 pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
     let options = ListOptions::parse(&call.query)?;
     let filter = Filter::parse(&call.target, &call.query)?;
@@ -44,7 +44,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
         filter,
         after,
     );
-    // Each page keeps a state for the next one; nodes would take the places of people.
+    // Nodes get no pagination: each paginated list keeps a snapshot, and theirs would evict those of users.
     let left = options.limit.filter(|_| call.who.node().is_none());
     let list = List {
         api: call.api.clone(),
@@ -56,7 +56,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
     Ok(list.into_response())
 }
 
-/// The objects of a snapshot that pass a filter, from where the last reading ended.
+/// A resumable cursor over the objects of a snapshot that match a filter.
 pub(super) struct Objects {
     state: State,
     filter: Filter,
@@ -72,7 +72,7 @@ impl Objects {
         }
     }
 
-    /// Goes on with the next objects until `take` has enough; whether there may be more.
+    /// Passes the next objects to `take` until it pauses or stops. Returns whether more objects may remain.
     pub(super) fn read(&mut self, mut take: impl FnMut(&skiff_api::Object) -> Go) -> bool {
         let mut last = None;
         let mut more = false;
@@ -98,24 +98,24 @@ impl Objects {
     }
 }
 
-/// What to do after an object.
+/// Tells [`Objects::read`] how to proceed after an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Go {
-    /// Take the next one.
+    /// The object was consumed; continue with the next.
     On,
-    /// This one was taken; go on later.
+    /// The object was consumed; pause here.
     Rest,
-    /// This one was not taken.
+    /// The object was not consumed; stop before it.
     Stop,
 }
 
 struct List {
     api: Arc<Api>,
-    /// As it was read; kept if there are more pages.
+    /// The snapshot being listed, without heartbeats merged in; kept for later pages.
     state: State,
     objects: Objects,
     encoder: Encoder,
-    /// How many objects the page may still have.
+    /// Number of objects that still fit in this page; `None` if unlimited.
     left: Option<usize>,
 }
 
@@ -140,7 +140,8 @@ impl List {
         reply::with_body(StatusCode::OK, reply::JSON, Body::from_stream(chunks))
     }
 
-    /// Appends the next chunk; whether more follow. No comma goes where the items begin.
+    /// Appends the next chunk and returns whether more follow. `begun` is the offset of the list's first item in `out`,
+    /// which needs no comma.
     fn fill(&mut self, out: &mut Vec<u8>, begun: usize) -> bool {
         let Self {
             objects,
@@ -168,7 +169,7 @@ impl List {
         false
     }
 
-    /// Keeps the state for the next page and says where that begins.
+    /// Keeps the snapshot for the next page and returns that page's continue token.
     fn next_page(&self) -> Option<String> {
         self.api.pages.keep(&self.state, Instant::now());
         let last = self.objects.last.as_ref()?;

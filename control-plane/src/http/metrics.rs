@@ -1,5 +1,5 @@
-//! What pods and nodes use: `metrics.k8s.io` for `kubectl top`, and `/metrics` for Prometheus.
-//! Nothing is stored. Any server answers, by asking the agents.
+//! Resource usage of pods and nodes: `metrics.k8s.io` for `kubectl top`, and `/metrics` for Prometheus. Nothing is
+//! stored; any server can respond by querying the agents.
 
 use std::fmt::Write as _;
 
@@ -18,13 +18,13 @@ use super::request::now;
 use super::{Api, not_allowed};
 use crate::nodes::Caller;
 
-/// The kinds that are measured.
+/// The kinds that have usage metrics.
 pub(super) const KINDS: [Kind; 2] = [Kind::Node, Kind::Pod];
 
 const PROMETHEUS: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-/// Answers a GET of NodeMetrics or PodMetrics. A list leaves out what has no figures.
+/// Handles a GET of NodeMetrics or PodMetrics. A list omits objects that have no metrics.
 pub(super) async fn objects(
     api: &Api,
     user: &str,
@@ -61,7 +61,7 @@ pub(super) async fn objects(
         Some(key) if items.is_empty() => {
             let why = state.get(&key).map_or(
                 "it does not exist",
-                |_| "it does not run, or its agent does not answer",
+                |_| "it is not running, or its node's agent is not responding",
             );
             return Err(refuse(
                 Reason::NotFound,
@@ -99,8 +99,8 @@ fn item(object: &Object, measured: &Measured) -> Option<Value> {
     }))
 }
 
-/// Answers `/metrics` with the names of a kubelet's `/metrics/resource`. It needs no leader.
-/// The values of labels are DNS names, which need no escaping.
+/// Serves `/metrics` with the metric names of a kubelet's `/metrics/resource`. Works without a leader. Label values are
+/// DNS names, so they need no escaping.
 pub(super) async fn prometheus(api: &Api, user: &str) -> Response {
     let state = api.store.state();
     let names = || state.list(Kind::Node, None).map(|node| &node.key().name);

@@ -1,4 +1,4 @@
-//! Content negotiation: in what form the client wants objects, and in what form it sent its body.
+//! Content negotiation: the response form that the client accepts, and the content type of its request body.
 
 use http::HeaderMap;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -6,14 +6,14 @@ use skiff_api::Reason;
 
 use super::reply::{Refused, refuse};
 
-/// The form of the objects in an answer.
+/// How objects are represented in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    /// The objects themselves.
+    /// Whole objects.
     Plain,
-    /// Rows for people.
+    /// Table rows, as `kubectl get` prints them.
     Table(MetaVersion, Include),
-    /// Only their metadata.
+    /// Metadata only (`PartialObjectMetadata`).
     Metadata(MetaVersion),
 }
 
@@ -33,7 +33,7 @@ impl MetaVersion {
     }
 }
 
-/// What the rows of a table carry beside their cells.
+/// How much of its object each table row includes besides the cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Include {
     None,
@@ -42,10 +42,10 @@ pub(crate) enum Include {
 }
 
 impl Include {
-    /// Reads the query parameter `includeObject`.
+    /// Parses the query parameter `includeObject`.
     ///
     /// # Errors
-    /// 400 if it is none of the three words.
+    /// 400 unless it is `None`, `Metadata` or `Object`.
     pub(crate) fn parse(word: Option<&str>) -> Result<Self, Refused> {
         match word {
             None | Some("Metadata") => Ok(Self::Metadata),
@@ -59,7 +59,7 @@ impl Include {
     }
 }
 
-/// The versions of aggregated discovery, or plain documents.
+/// The discovery format: plain documents, or a version of aggregated discovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Discovery {
     Plain,
@@ -67,14 +67,14 @@ pub(crate) enum Discovery {
     V2Beta1,
 }
 
-/// One entry of an `Accept` header that JSON can answer.
+/// An entry of an `Accept` header that allows JSON.
 struct Offer<'a> {
     convert: &'a str,
     group: &'a str,
     version: &'a str,
 }
 
-/// The entries of `Accept` that JSON can answer, in the client's order.
+/// The entries of `Accept` that allow JSON, in the client's order.
 fn offers(accept: &str) -> impl Iterator<Item = Offer<'_>> {
     accept.split(',').filter_map(|entry| {
         let mut parts = entry.split(';').map(str::trim);
@@ -104,10 +104,10 @@ fn accept(headers: &HeaderMap) -> &str {
     value.filter(|text| !text.is_empty()).unwrap_or("*/*")
 }
 
-/// The form in which the client wants objects.
+/// The response form that the client requested.
 ///
 /// # Errors
-/// 406 if it accepts nothing that can be answered.
+/// 406 if it accepts no supported media type.
 pub(crate) fn form(headers: &HeaderMap, include: Option<&str>) -> Result<Form, Refused> {
     for offer in offers(accept(headers)) {
         let version = match offer.version {
@@ -128,7 +128,7 @@ pub(crate) fn form(headers: &HeaderMap, include: Option<&str>) -> Result<Form, R
     Err(not_acceptable())
 }
 
-/// In which form the client wants discovery.
+/// The discovery format that the client requested.
 pub(crate) fn discovery(headers: &HeaderMap) -> Discovery {
     let wanted = offers(accept(headers)).find_map(|offer| {
         match (offer.convert, offer.group, offer.version) {
@@ -148,7 +148,7 @@ fn not_acceptable() -> Refused {
     refuse(Reason::NotAcceptable, message)
 }
 
-/// How the client wrote the body of its request.
+/// The content type of a request body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BodyType {
     Json,
@@ -160,10 +160,10 @@ pub(crate) enum BodyType {
     Apply,
 }
 
-/// The type of the body; without a header it is JSON, as old kubectls rely on.
+/// Parses the Content-Type header. The default is JSON, which old kubectl versions rely on.
 ///
 /// # Errors
-/// 415 if it is of a type that is not served.
+/// 415 for an unsupported type.
 pub(crate) fn body_type(headers: &HeaderMap) -> Result<BodyType, Refused> {
     let header = headers
         .get(CONTENT_TYPE)

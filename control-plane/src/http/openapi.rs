@@ -1,6 +1,6 @@
-//! OpenAPI as far as clients need it: the types of all kinds, which kinds can be patched, and with which
-//! parameters. kubectl asks here whether the server validates fields and understands a dry run, and
-//! `kubectl explain` prints the types.
+//! The subset of OpenAPI that clients need: the schemas of all kinds, which kinds can be patched, and with which
+//! parameters. kubectl reads it to learn whether the server supports field validation and dry runs, and `kubectl
+//! explain` prints the schemas.
 
 mod types;
 mod v2;
@@ -18,12 +18,12 @@ use super::path::GroupVersion;
 use super::reply;
 use types::Edition;
 
-/// Changes whenever the documents may: clients cache by it.
+/// Cache key in document URLs. It must change whenever the built-in documents may change.
 const HASH: &str = concat!(env!("CARGO_PKG_VERSION"), "-types");
 
-/// `/openapi/v3`: where the documents are.
+/// Serves `/openapi/v3`: the index of the per-group documents.
 pub(super) fn root(state: &State) -> Response {
-    // The revisions of a group's definitions tell its documents apart.
+    // The sum of a group's CRD revisions goes into the URL, so that a changed CRD invalidates client caches.
     let mut revisions = BTreeMap::<String, u64>::new();
     for of in state.resources() {
         let revision = of.definition().map_or(0, |one| one.revision().0);
@@ -40,7 +40,7 @@ pub(super) fn root(state: &State) -> Response {
     reply::value(StatusCode::OK, &json!({"paths": paths}))
 }
 
-/// `/openapi/v3/apis/apps/v1`: the operations of one group version.
+/// Serves the OpenAPI v3 document of one group version, such as `/openapi/v3/apis/apps/v1`.
 pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response> {
     let served = state
         .resources()
@@ -73,7 +73,7 @@ pub(super) fn document(version: &GroupVersion, state: &State) -> Option<Response
     Some(reply::value(StatusCode::OK, &document))
 }
 
-/// `/openapi/v2`: the same facts as protobuf, which is all that old kubectls read, or as JSON.
+/// Serves `/openapi/v2` as JSON or as protobuf, the only format that old kubectl versions read.
 pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
     let accept = headers
         .get(ACCEPT)
@@ -86,7 +86,7 @@ pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
             json!({"swagger": "2.0", "info": info, "paths": {}, "definitions": definitions});
         return reply::value(StatusCode::OK, &document);
     }
-    // Not the type that kubectl asks for: its own parser of media types refuses the "@" in it.
+    // Do not echo the media type that kubectl requests: its own parser rejects the "@" in it.
     let media = HeaderValue::from_static("application/octet-stream");
     reply::full(
         StatusCode::OK,
@@ -95,7 +95,7 @@ pub(super) fn legacy(headers: &HeaderMap, state: &State) -> Response {
     )
 }
 
-/// `/api/v1`, `/apis/apps/v1`.
+/// The path prefix of the resource's group version, such as `/api/v1` or `/apis/apps/v1`.
 fn prefix(of: &Resource) -> String {
     if of.group().is_empty() {
         format!("/api/{}", of.version())

@@ -1,4 +1,4 @@
-//! The options of lists and watches, checked as Kubernetes checks `metav1.ListOptions`.
+//! List and watch options, validated as Kubernetes validates `metav1.ListOptions`.
 
 use std::time::Duration;
 
@@ -8,35 +8,35 @@ use super::pages::Token;
 use super::query::Query;
 use super::reply::{Refused, refuse};
 
-/// How fresh the state must be that answers a read.
+/// How recent the state that serves a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Freshness {
-    /// All that was acknowledged before the request came.
+    /// Includes every write acknowledged before the request arrived.
     Latest,
-    /// Whatever is at hand.
+    /// This server's current state, which may be stale.
     Any,
     /// This revision or a later one.
     NotOlderThan(Revision),
-    /// This revision.
+    /// Exactly this revision.
     Exact(Revision),
 }
 
-/// How to list.
+/// The options of a list request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ListOptions {
     pub(crate) freshness: Freshness,
-    /// Objects in an answer at most; `None` for all.
+    /// Maximum number of objects in the response; `None` for no limit.
     pub(crate) limit: Option<usize>,
-    /// Where a previous page ended.
+    /// The continue token from the previous page.
     pub(crate) page: Option<Token>,
 }
 
-/// Where a watch begins.
+/// Where a watch starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
-    /// With every object there is, as if just added.
+    /// With an ADDED event for every existing object.
     Everything(Freshness),
-    /// As before, and a bookmark says when that is done.
+    /// Like `Everything`, followed by a bookmark that marks the end of the initial events.
     Marked(Freshness),
     /// With the first change after a revision.
     Behind(Revision),
@@ -44,19 +44,19 @@ pub(crate) enum Start {
     Now,
 }
 
-/// How to watch.
+/// The options of a watch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct WatchOptions {
     pub(crate) start: Start,
     pub(crate) bookmarks: bool,
-    /// How long the watch lasts, if the client said so.
+    /// Duration of the watch, if the client set `timeoutSeconds`.
     pub(crate) timeout: Option<Duration>,
 }
 
-/// A watch may not be asked to last longer: its client starts over anyway.
+/// Upper limit on `timeoutSeconds`. The client restarts the watch afterwards anyway.
 const TIMEOUT_SECONDS_MAX: u64 = 24 * 60 * 60;
 
-/// A `resourceVersion`: `None` if it is not given.
+/// Parses the `resourceVersion` parameter; `None` if it is absent.
 ///
 /// # Errors
 /// 400 if it is not a number.
@@ -74,7 +74,7 @@ fn parse_revision(text: &str) -> Result<Revision, Refused> {
     })
 }
 
-/// The freshness that a GET of one object asks for.
+/// The freshness that a GET of a single object requires.
 ///
 /// # Errors
 /// 400 if its `resourceVersion` is not a number.
@@ -91,10 +91,10 @@ fn not_older(revision: Option<Revision>) -> Freshness {
 }
 
 impl ListOptions {
-    /// Reads the query of a list.
+    /// Parses the query of a list request.
     ///
     /// # Errors
-    /// 400 for what can't be read, 422 for options that exclude each other.
+    /// 400 for malformed values, 422 for incompatible options.
     pub(crate) fn parse(query: &Query) -> Result<Self, Refused> {
         if query.maybe_flag("sendInitialEvents").is_some() {
             return Err(invalid(
@@ -113,7 +113,7 @@ impl ListOptions {
         }
         let freshness = match query.get("resourceVersionMatch") {
             None => match revision {
-                // As it was before there was resourceVersionMatch.
+                // Legacy semantics from before `resourceVersionMatch`: a revision with a limit is an exact match.
                 Some(exact) if limit.is_some() && exact != Revision(0) => Freshness::Exact(exact),
                 _ => not_older(revision),
             },
@@ -151,10 +151,10 @@ fn matching(word: &str, revision: Option<Revision>, paged: bool) -> Result<Fresh
 }
 
 impl WatchOptions {
-    /// Reads the query of a watch.
+    /// Parses the query of a watch request.
     ///
     /// # Errors
-    /// 400 for what can't be read, 422 for options that exclude each other.
+    /// 400 for malformed values, 422 for incompatible options.
     pub(crate) fn parse(query: &Query) -> Result<Self, Refused> {
         const FIELD: &str = "resourceVersionMatch";
         let initial = query.maybe_flag("sendInitialEvents");

@@ -1,5 +1,4 @@
-//! Under whose name a request writes: the field manager, for `managedFields`. Worded as Kubernetes checks its
-//! options.
+//! Determines the field manager of a write request, for `managedFields`. Error messages match Kubernetes'.
 
 use http::header::USER_AGENT;
 use skiff_api::Reason;
@@ -9,13 +8,13 @@ use super::negotiate::{self, BodyType};
 use super::reply::{Refused, refuse};
 use super::request::{Call, Verb};
 
-/// The longest name of a field manager, in bytes.
+/// Maximum length of a field manager's name, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// Who owns what the request writes. Agents and servers own nothing.
+/// The owner of the fields that the request writes. Agents and servers own no fields.
 ///
 /// # Errors
-/// 422 for a name that no field manager may have, and for a request to apply without one.
+/// 422 for an invalid field manager name, or for an apply request without one.
 pub(super) fn writer(call: &Call) -> Result<Writer<'_>, Refused> {
     if is_apply(call) {
         return manager(call).map(|_| Writer::Applier);
@@ -31,10 +30,10 @@ pub(super) fn writer(call: &Call) -> Result<Writer<'_>, Refused> {
     Ok(Writer::Client(named.unwrap_or_else(|| program(call))))
 }
 
-/// The field manager of a request to apply.
+/// The field manager of a server-side apply request.
 ///
 /// # Errors
-/// 422 if the request names none.
+/// 422 if the request specifies none.
 pub(super) fn manager(call: &Call) -> Result<&str, Refused> {
     let why = "Required value: is required for apply patch";
     named(call)?.ok_or_else(|| invalid(call, "fieldManager", why))
@@ -63,12 +62,12 @@ fn named(call: &Call) -> Result<Option<&str>, Refused> {
     Ok(Some(name))
 }
 
-/// The program that sends the request, as it calls itself: `kubectl` of `kubectl/v1.37.0 (linux/amd64)`.
+/// The program name in the User-Agent header: `kubectl` for `kubectl/v1.37.0 (linux/amd64)`.
 fn program(call: &Call) -> &str {
     let agent = call.headers.get(USER_AGENT);
     let agent = agent.and_then(|agent| agent.to_str().ok()).unwrap_or("");
     let name = agent.split('/').next().unwrap_or("");
-    // A header's text is ASCII: any place is one between characters.
+    // Header text is ASCII, so any byte offset is a character boundary.
     let name = name.get(..MANAGER_BYTES_MAX).unwrap_or(name);
     if name.is_empty() { "unknown" } else { name }
 }

@@ -1,5 +1,5 @@
-//! How fast a node may write Events. Old ones go when the leader looks, once a minute: until then a stolen
-//! node must not fill the memory of all servers.
+//! Per-node rate limit for creating Events. The leader deletes old Events only once a minute, and a compromised node
+//! must not be able to fill every server's memory in between.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -9,18 +9,18 @@ use skiff_api::{Reason, Status};
 
 use super::reply::{Refused, retry_after};
 
-/// Events that a node may write at once: a thousand pods that start on it have as many to tell.
+/// Burst size per node: enough for the Events of a thousand pods that start at once.
 const BURST: u32 = 5000;
-/// Events a second after that.
+/// Sustained rate in Events per second.
 const PER_SECOND: u32 = 100;
-/// Seconds after which a node that wrote too many may go on.
+/// `Retry-After` for a node that exceeded the limit.
 const RETRY_SECONDS: u32 = 1;
 
-/// Counts the Events of each node.
+/// One token bucket per node.
 #[derive(Debug, Default)]
 pub(super) struct Pace(Mutex<BTreeMap<String, Left>>);
 
-/// What a node may still write, as of a moment.
+/// The number of Events that a node may still create, as of `at`.
 #[derive(Clone, Copy, Debug)]
 struct Left {
     events: f64,
@@ -28,10 +28,10 @@ struct Left {
 }
 
 impl Pace {
-    /// Counts one Event of a node.
+    /// Charges one Event to `node`.
     ///
     /// # Errors
-    /// 429 if there were too many.
+    /// 429 if the node exceeds its rate limit.
     pub(super) fn count(&self, node: &str, now: Instant) -> Result<(), Refused> {
         let full = Left {
             events: f64::from(BURST),
@@ -49,7 +49,7 @@ impl Pace {
         if is_left {
             return Ok(());
         }
-        let why = format!("node {node:?} writes more than {PER_SECOND} events a second");
+        let why = format!("node {node:?} exceeds the limit of {PER_SECOND} events per second");
         let status = Status::failure(Reason::TooManyRequests, why);
         Err(retry_after(status, RETRY_SECONDS))
     }

@@ -1,7 +1,7 @@
-//! Pagination at a fixed revision: continue tokens, and the states that they refer to.
+//! Pagination at a fixed revision: continue tokens, and the state snapshots that they refer to.
 //!
-//! A state is cheap to keep while little changes and costs what was changed since: so only a few
-//! are kept, for a bounded time, and a page that comes later starts over.
+//! A snapshot's memory cost grows with the changes made since it was taken. So only a few are kept, for a limited time;
+//! a client that comes back later must restart its list.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,18 +16,17 @@ use skiff_engine::State;
 
 use super::reply::{Refused, refuse};
 
-/// How long a state is kept after the last page of it was served: Kubernetes promises five
-/// minutes by default.
+/// How long a snapshot is kept after its last page was served. Kubernetes' default is also five minutes.
 const KEPT: Duration = Duration::from_secs(300);
-/// States kept at most; each may hold on to as much as was changed since.
+/// Maximum number of kept snapshots. Each one retains the old versions of all objects changed since.
 const KEPT_MAX: usize = 32;
 
-/// Where a page ended: opaque to clients, in Kubernetes' own form.
+/// A continue token: where the previous page ended. Opaque to clients, and in Kubernetes' format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Token {
     #[serde(rename = "v")]
     version: String,
-    /// The revision of all pages; -1 goes on with the latest, inconsistently.
+    /// The revision of all pages; -1 continues at the latest revision, which gives an inconsistent list.
     #[serde(rename = "rv")]
     revision: i64,
     /// `namespace/name` of the last object served, or `name`.
@@ -38,7 +37,7 @@ const VERSION: &str = "meta.k8s.io/v1";
 const INCONSISTENT: i64 = -1;
 
 impl Token {
-    /// The token of the page behind an object.
+    /// The token of the page that starts after `last`.
     pub(crate) fn behind(revision: Revision, last: &Key) -> Self {
         let start = if last.namespace.is_empty() {
             last.name.to_string()
@@ -53,10 +52,10 @@ impl Token {
         }
     }
 
-    /// Reads a token.
+    /// Parses a token.
     ///
     /// # Errors
-    /// 400 if it is none of ours.
+    /// 400 if it is malformed or has an unknown version.
     pub(crate) fn parse(text: &str) -> Result<Self, Refused> {
         let invalid = |why: String| {
             refuse(
@@ -76,19 +75,19 @@ impl Token {
         Ok(token)
     }
 
-    /// The last object served.
+    /// The key of the last object served.
     pub(crate) fn last(&self, kind: Kind) -> Key {
         let (namespace, name) = self.start.split_once('/').unwrap_or(("", &self.start));
         Key::new(kind, namespace, name)
     }
 
-    /// The text that clients send back.
+    /// Encodes the token for the client.
     pub(crate) fn text(&self) -> String {
         URL_SAFE_NO_PAD.encode(serde_json::to_vec(self).unwrap_or_default())
     }
 }
 
-/// The states that continue tokens refer to.
+/// The snapshots that continue tokens refer to.
 #[derive(Debug, Default)]
 pub(crate) struct Pages(Mutex<BTreeMap<Revision, Kept>>);
 
@@ -99,7 +98,7 @@ struct Kept {
 }
 
 impl Pages {
-    /// Keeps a state for the pages that follow.
+    /// Keeps a snapshot for the following pages.
     pub(crate) fn keep(&self, state: &State, now: Instant) {
         let mut kept = self.lock();
         kept.retain(|_, entry| now.saturating_duration_since(entry.used) < KEPT);
@@ -109,12 +108,12 @@ impl Pages {
         };
         kept.insert(state.revision(), entry);
         while kept.len() > KEPT_MAX {
-            // The smallest revision is the one that holds on to most.
+            // Evict the oldest revision, which retains the most memory.
             kept.pop_first();
         }
     }
 
-    /// The state of a revision, if it is still there.
+    /// The snapshot at `revision`, if it is still available.
     pub(crate) fn at(&self, revision: Revision, latest: &State, now: Instant) -> Option<State> {
         if latest.revision() == revision {
             return Some(latest.clone());
@@ -126,10 +125,10 @@ impl Pages {
         Some(entry.state.clone())
     }
 
-    /// The state that a page belongs to.
+    /// The snapshot that `token` refers to.
     ///
     /// # Errors
-    /// 410 with a token to go on inconsistently, if it is no longer there.
+    /// 410 if it has expired, with a token that continues the list at the latest revision.
     pub(crate) fn of(&self, token: &Token, latest: State, now: Instant) -> Result<State, Refused> {
         let Ok(revision) = u64::try_from(token.revision) else {
             return Ok(latest);

@@ -1,5 +1,5 @@
-//! Request paths as routes (step 3 of the walk): which kind, namespace, name and subresource.
-//! Pure: is told which kinds there are, so that a new kind needs no line here.
+//! Parses request paths into routes: kind, namespace, name and subresource. Does no I/O. The caller supplies the known
+//! kinds, so a new kind needs no change here.
 
 use std::borrow::Cow;
 
@@ -9,10 +9,10 @@ use super::access::Review;
 use super::metrics;
 use super::query::percent_decode;
 
-/// What a path leads to.
+/// The endpoint that a request path refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// `/`: the paths below it.
+    /// `/`: the list of top-level paths.
     Root,
     /// `/livez`, `/readyz`, `/healthz`.
     Health,
@@ -20,41 +20,41 @@ pub(crate) enum Route {
     Version,
     /// `/api`: the versions of the core group.
     CoreVersions,
-    /// `/apis`: the groups.
+    /// `/apis`: the list of API groups.
     Groups,
-    /// `/apis/apps`.
+    /// One API group, such as `/apis/apps`.
     Group(String),
     /// `/api/v1`, `/apis/apps/v1`: the resources of a group version.
     Resources(GroupVersion),
-    /// `/openapi/v2`.
+    /// `/openapi/v2`: the OpenAPI v2 document.
     OpenApiV2,
-    /// `/openapi/v3`.
+    /// `/openapi/v3`: the index of OpenAPI v3 documents.
     OpenApiV3,
-    /// `/openapi/v3/apis/apps/v1`.
+    /// One OpenAPI v3 document, such as `/openapi/v3/apis/apps/v1`.
     OpenApiV3Of(GroupVersion),
-    /// A question about rights, and the namespace of a local one.
+    /// An access or token review, with the path's namespace (empty if it has none).
     Review(Review, String),
-    /// `/metrics`.
+    /// `/metrics`: Prometheus metrics.
     Metrics,
-    /// What pods or nodes use, in `metrics.k8s.io`.
+    /// Resource usage of pods or nodes, in `metrics.k8s.io`.
     Usage(Target),
-    /// Objects of a kind.
+    /// Stored objects of one kind.
     Objects(Target),
 }
 
-/// A group and a version of it as paths name them; the core group is empty.
+/// An API group and version from a path. The core group is the empty string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupVersion {
     pub(crate) group: String,
     pub(crate) version: String,
 }
 
-/// The objects, object or part of one that a path names.
+/// The collection, object or subresource that a path refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Target {
-    /// The kind, in the version that the path names.
+    /// The resource, in the API version of the path.
     pub(crate) of: Resource,
-    /// `None` for cluster-scoped kinds, and for all namespaces at once.
+    /// `None` for cluster-scoped kinds and for requests across all namespaces.
     pub(crate) namespace: Option<String>,
     /// `None` for a collection.
     pub(crate) name: Option<String>,
@@ -65,7 +65,6 @@ pub(crate) struct Target {
 pub(crate) type Find<'a> = &'a dyn Fn(&str, &str, &str) -> Option<Resource>;
 
 impl Target {
-    /// The kind.
     pub(crate) const fn kind(&self) -> Kind {
         self.of.kind()
     }
@@ -82,7 +81,7 @@ impl Target {
 }
 
 impl Route {
-    /// Reads a path; `None` if it leads nowhere.
+    /// Parses a path; `None` if it matches no route.
     pub(crate) fn parse(path: &str, find: Find<'_>) -> Option<Self> {
         let path = path.strip_prefix('/')?;
         let path = path.strip_suffix('/').unwrap_or(path);
@@ -126,7 +125,7 @@ impl Route {
         }
     }
 
-    /// The figures of pods and nodes have the same paths in their group as the objects in the core group.
+    /// Parses a `metrics.k8s.io` path, which has the same form as a path to pods or nodes in the core group.
     fn usage(rest: &[&str]) -> Option<Self> {
         let Self::Objects(target) = Self::resource("", "v1", rest, &Resource::by_path)? else {
             return None;
@@ -138,7 +137,7 @@ impl Route {
     fn resource(group: &str, version: &str, rest: &[&str], find: Find<'_>) -> Option<Self> {
         match rest {
             [] => Some(Self::Resources(GroupVersion::new(group, version))),
-            // `namespaces/shop/status` is a part of a namespace, not a kind in it.
+            // `namespaces/shop/status` is a subresource of the Namespace, not a kind named `status` inside it.
             ["namespaces", namespace, plural, rest @ ..]
                 if !(rest.is_empty() && subresource(&Kind::Namespace.into(), plural).is_some()) =>
             {
@@ -164,7 +163,7 @@ impl GroupVersion {
         }
     }
 
-    /// `v1`, `apps/v1`.
+    /// Formats as an `apiVersion`, such as `v1` or `apps/v1`.
     pub(crate) fn text(&self) -> String {
         if self.group.is_empty() {
             self.version.clone()
@@ -193,7 +192,8 @@ impl Target {
     }
 }
 
-/// Whether a path names a subresource that connects to a pod. Every server has its own way to each agent.
+/// Whether the path is a subresource that connects to a pod, such as exec. These need no leader, because every server
+/// has its own connection to each agent.
 pub(crate) fn leads_into_pod(path: &str) -> bool {
     let part = path
         .strip_prefix("/api/v1/namespaces/")

@@ -1,4 +1,4 @@
-//! What only pods have: logs, evictions and bindings.
+//! Pod subresources: logs, evictions and bindings.
 
 use std::fmt::Write as _;
 
@@ -21,21 +21,20 @@ use super::reply::{self, Refused, refuse};
 use super::request::Call;
 use crate::nodes::Caller;
 
-/// How often a binding is tried again when somebody else wrote in between.
+/// Maximum number of attempts to bind a pod when concurrent writes conflict.
 const TRIES: usize = 16;
-/// The annotation that says which of several containers is meant.
+/// The annotation that selects the default container of a multi-container pod.
 const DEFAULT_CONTAINER: &str = "kubectl.kubernetes.io/default-container";
 
-/// Answers a GET of a container's output: whatever the node's agent sends.
+/// Handles a GET of a container's logs by relaying the response of the node's agent.
 ///
 /// # Errors
-/// 404 if there is no such pod, 400 if it is not clear which container is meant, 503 if the
-/// agent can't be reached.
+/// 404 if the pod does not exist, 400 if the container is ambiguous or unknown, 503 if the agent is unreachable.
 pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
     let pod = find(call).await?;
     let container = container(&pod, call.query.get("container"))?;
     let Some(node) = pod.pod().and_then(|view| view.node.clone()) else {
-        // It has not said anything yet.
+        // An unscheduled pod has no logs.
         return Ok(reply::full(StatusCode::OK, reply::TEXT, ""));
     };
     let key = pod.key();
@@ -56,14 +55,14 @@ pub(super) async fn log(call: &Call) -> Result<Response, Refused> {
     Ok(reply::with_body(parts.status, media, body))
 }
 
-/// What the output is to be taken for: text, or the JSON of a refusal. A page of a stolen node would be
-/// shown by an administrator's browser as if it came from the servers.
+/// The Content-Type for a relayed log response: JSON (for errors) or plain text, never anything else. Otherwise a
+/// compromised node could serve HTML to an administrator's browser from the server's origin.
 fn media(said: Option<&HeaderValue>) -> HeaderValue {
     let is_json = said == Some(&reply::JSON);
     if is_json { reply::JSON } else { reply::TEXT }
 }
 
-/// The container that is meant.
+/// Picks the container: the one named in the request, else the annotated default, else the only one.
 pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Refused> {
     let value = pod.to_value();
     let bad = |message: String| Err(refuse(Reason::BadRequest, message));
@@ -108,7 +107,7 @@ pub(super) fn container(pod: &Object, named: Option<&str>) -> Result<String, Ref
     ))
 }
 
-/// Appends the options that agents understand, checked.
+/// Validates the log options that agents support and appends them to `path`.
 fn options(query: &Query, path: &mut String) -> Result<(), Refused> {
     for name in ["follow", "previous", "timestamps"] {
         if query.flag(name) {
@@ -143,10 +142,10 @@ fn append(path: &mut String, name: &str, value: &str) {
     write!(path, "&{name}={value}").unwrap_or_default();
 }
 
-/// Answers a POST of a `policy/v1 Eviction`: a deletion that a disruption budget may refuse.
+/// Handles a POST of a `policy/v1 Eviction`: a deletion that a PodDisruptionBudget may refuse.
 ///
 /// # Errors
-/// 429 if it would break a budget, else as the deletion of the pod.
+/// 429 if it would violate a budget; otherwise as for deleting the pod.
 pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut eviction = create::value(call, body).await?;
     let key = call.key()?;
@@ -157,10 +156,10 @@ pub(super) async fn evict(call: &Call, body: Body) -> Result<Response, Refused> 
     Ok(created())
 }
 
-/// Answers a POST of a `v1 Binding`.
+/// Handles a POST of a `v1 Binding`.
 ///
 /// # Errors
-/// 404 if there is no such pod, 409 if it is bound already.
+/// 404 if the pod does not exist, 409 if it is already bound.
 pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut binding = create::value(call, body).await?;
     let key = call.key()?;
@@ -180,7 +179,7 @@ pub(super) async fn bind(call: &Call, body: Body) -> Result<Response, Refused> {
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// Asks webhooks about an Eviction or a Binding.
+/// Runs the admission webhooks for an Eviction or a Binding.
 async fn review(call: &Call, dry_run: bool, value: &mut Value) -> Result<(), Refused> {
     let (state, key) = (call.api.store.state(), call.key()?);
     if let Some(review) = call.review(&state, Operation::Create, Some(&key), dry_run) {
@@ -189,7 +188,7 @@ async fn review(call: &Call, dry_run: bool, value: &mut Value) -> Result<(), Ref
     Ok(())
 }
 
-/// The body must be of the kind that the path takes, about the pod that the path names.
+/// Checks that the body's kind and name, if present, match the request path.
 fn expect_kind(value: &Value, kind: &str, pod: &str) -> Result<(), Refused> {
     let found = value["kind"].as_str().unwrap_or(kind);
     if found != kind {

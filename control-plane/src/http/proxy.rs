@@ -1,5 +1,5 @@
-//! `pods/proxy` and `services/proxy`: one HTTP request to a pod, through the pod's agent.
-//! Never connects to an address that a user has written, and never shows a pod the client's credentials.
+//! `pods/proxy` and `services/proxy`: forwards one HTTP request to a pod through the pod's agent. Never connects to a
+//! user-supplied address, and never passes the client's credentials to the pod.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,20 +23,21 @@ use super::socket::Upgrade;
 use crate::forward::headers::strip;
 use crate::nodes::{Caller, Pipe};
 
-/// How long a pod may take to begin its answer. A profile of a Go program takes 30 seconds.
+/// Timeout for the pod's response headers. Generous, because a Go CPU profile takes 30 seconds.
 const ANSWER_MAX: Duration = Duration::from_secs(300);
-/// The slashes of `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
+/// The number of slashes in `/api/v1/namespaces/NAMESPACE/pods/NAME/proxy`.
 const PREFIX_SLASHES: usize = 7;
-/// Gives a pod's pages an origin of their own, so that their scripts cannot use the API as their reader.
+/// Content-Security-Policy that gives a pod's pages their own origin, so that their scripts cannot call the API with
+/// the viewer's credentials.
 const SANDBOX: HeaderValue =
     HeaderValue::from_static("sandbox allow-scripts allow-forms allow-downloads");
 
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
-/// Answers with the pod's answer.
+/// Forwards the request to the pod and returns its response.
 ///
 /// # Errors
-/// 404 without such an object, 503 if no pod answers; a webhook's denial.
+/// 404 if the pod or Service does not exist, 503 if no pod responds, or a webhook's denial.
 pub(super) async fn answer(
     call: &Call,
     method: Method,
@@ -74,7 +75,8 @@ pub(super) async fn answer(
     let mut answer = answer.map_err(unreachable)?.map_err(unreachable)?;
     for_client(answer.headers_mut(), prefix, &to.host);
     if answer.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let upgrade = upgrade.ok_or_else(|| unreachable("the pod switched protocols unasked"))?;
+        let upgrade = upgrade
+            .ok_or_else(|| unreachable("the pod switched protocols without an upgrade request"))?;
         let mut pod = TokioIo::new(hyper::upgrade::on(&mut answer).await.map_err(unreachable)?);
         upgrade.announce(answer.headers_mut());
         upgrade.start(|mut client| async move {
@@ -91,7 +93,7 @@ async fn exchange(
 ) -> Result<Response<Incoming>, Failed> {
     let stream: Box<dyn Stream> = if is_tls {
         let tls = tokio_rustls::TlsConnector::from(Arc::new(crate::pki::pod_tls()?));
-        // With an address in place of a name, no name is sent.
+        // Pass an IP address as the server name, so that no SNI is sent.
         Box::new(
             tls.connect(std::net::Ipv4Addr::LOCALHOST.into(), pipe)
                 .await?,
@@ -101,7 +103,7 @@ async fn exchange(
     };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    // Ends with the answer's body.
+    // The task exits when the response body ends.
     tokio::spawn(connection.with_upgrades());
     Ok(sender.send_request(request).await?)
 }
@@ -111,7 +113,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 fn without_credentials(sent: &HeaderMap) -> HeaderMap {
     let harmless = sent.iter().filter(|(name, value)| {
-        // Browsers send their token as one of the protocols of a WebSocket.
+        // Browsers send their bearer token as a WebSocket subprotocol.
         let has_token =
             String::from_utf8_lossy(value.as_bytes()).contains("bearer.authorization.k8s.io");
         *name != header::AUTHORIZATION && !name.as_str().starts_with("impersonate-") && !has_token
@@ -123,7 +125,8 @@ fn without_credentials(sent: &HeaderMap) -> HeaderMap {
     headers
 }
 
-/// Keeps a redirect below the proxy's path. A client would follow any other one with its credentials.
+/// Sanitizes the pod's response headers. Redirects are rewritten to stay under the proxy path or are dropped, because a
+/// client would follow any other redirect with its credentials.
 fn for_client(headers: &mut HeaderMap, prefix: &str, host: &str) {
     strip(headers);
     headers.append(header::CONTENT_SECURITY_POLICY, SANDBOX);

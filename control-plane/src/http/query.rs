@@ -1,4 +1,4 @@
-//! The query of a request: decoding, and reading flags and numbers as Kubernetes does.
+//! Query strings: percent-decoding, and parsing of flags and numbers by Kubernetes' rules.
 
 use std::borrow::Cow;
 
@@ -11,10 +11,10 @@ use super::reply::Refused;
 pub(crate) struct Query(Vec<(String, String)>);
 
 impl Query {
-    /// Reads the part of a URI behind the `?`.
+    /// Parses the part of a URI after the `?`.
     ///
     /// # Errors
-    /// 400 if it holds bytes that are not text.
+    /// 400 if it does not decode to UTF-8.
     pub(crate) fn parse(text: Option<&str>) -> Result<Self, Refused> {
         let parts = text
             .unwrap_or("")
@@ -44,21 +44,21 @@ impl Query {
         named.map(|(_, value)| value.as_str())
     }
 
-    /// A flag: given and not `0` or `false`.
+    /// A boolean parameter: true if it is present and neither `0` nor `false`.
     pub(crate) fn flag(&self, name: &str) -> bool {
         self.maybe_flag(name).unwrap_or(false)
     }
 
-    /// A flag that may be left open.
+    /// A boolean parameter; `None` if it is absent.
     pub(crate) fn maybe_flag(&self, name: &str) -> Option<bool> {
         let value = self.all(name).next()?;
         Some(value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
-    /// A whole number.
+    /// An integer parameter; `None` if it is absent.
     ///
     /// # Errors
-    /// 400 if it is none.
+    /// 400 if it is not an integer.
     pub(crate) fn number(&self, name: &str) -> Result<Option<i64>, Refused> {
         let Some(text) = self.get(name) else {
             return Ok(None);
@@ -71,7 +71,7 @@ impl Query {
     }
 }
 
-/// Decodes `%XX`; `None` if what comes out is not UTF-8. A stray `%` stands for itself.
+/// Decodes `%XX` escapes; `None` if the result is not UTF-8. A stray `%` is kept as is.
 pub(crate) fn percent_decode(text: &str) -> Option<Cow<'_, str>> {
     if !text.contains('%') {
         return Some(Cow::Borrowed(text));

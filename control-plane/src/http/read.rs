@@ -1,4 +1,4 @@
-//! Reads of one object.
+//! GET of a single object or its scale.
 
 use axum::response::Response;
 use http::StatusCode;
@@ -9,10 +9,10 @@ use super::options::freshness_of_get;
 use super::reply::{self, Refused};
 use super::request::Call;
 
-/// Answers a GET of an object, which is also the GET of its status.
+/// Handles a GET of an object or of its status subresource.
 ///
 /// # Errors
-/// 404 if there is no such object.
+/// 404 if the object does not exist.
 pub(super) async fn object(call: &Call) -> Result<Response, Refused> {
     let encoder = call.encoder()?;
     let object = find(call).await?;
@@ -21,10 +21,10 @@ pub(super) async fn object(call: &Call) -> Result<Response, Refused> {
     Ok(reply::json(StatusCode::OK, out))
 }
 
-/// Answers a GET of the replica count.
+/// Handles a GET of the scale subresource.
 ///
 /// # Errors
-/// 404 if there is no such object.
+/// 404 if the object does not exist.
 pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
     let object = find(call).await?;
     Ok(reply::value(
@@ -33,10 +33,10 @@ pub(super) async fn scale(call: &Call) -> Result<Response, Refused> {
     ))
 }
 
-/// The object that the path names, as fresh as asked.
+/// Looks up the object in the request path, at the freshness that the request specifies.
 ///
 /// # Errors
-/// 404 if there is no such object.
+/// 404 if the object does not exist.
 pub(super) async fn find(call: &Call) -> Result<Object, Refused> {
     let key = call.key()?;
     let state = call.api.state(freshness_of_get(&call.query)?).await?;
@@ -45,10 +45,10 @@ pub(super) async fn find(call: &Call) -> Result<Object, Refused> {
     Ok(found.ok_or_else(|| Status::not_found(key.kind, &key.name))?)
 }
 
-/// The answer to a write: the object in the form that the client wants.
+/// The response to a write: the object, in the form that the client requested.
 ///
 /// # Errors
-/// 406 if it accepts no form that is served.
+/// 406 if the client accepts no supported media type.
 pub(super) fn written(call: &Call, code: StatusCode, object: &Object) -> Result<Response, Refused> {
     let mut out = Vec::new();
     call.encoder()?.object(object, &mut out);

@@ -19,32 +19,33 @@ use super::reply::{self, Refused};
 use super::request::{Call, now};
 use crate::auth::Change;
 
-/// How often a deletion is tried again when somebody else wrote in between.
+/// Maximum number of attempts to delete an object when concurrent writes conflict.
 const TRIES: usize = 16;
-/// Deletions of a collection that are proposed at once.
+/// Number of deletions per proposal when a collection is deleted.
 const BATCH: usize = 500;
 
-/// What a deletion came to.
+/// The outcome of a deletion.
 pub(super) enum Deleted {
-    /// The object is gone; this is what it was.
+    /// The object was removed; this is its last state.
     Gone(Object),
-    /// The object is marked and goes later.
+    /// The object is marked for deletion and will be removed later.
     Marked(Object),
 }
 
-/// A deletion as asked for.
+/// The options of a delete request.
 pub(super) struct Wish {
     pub(super) options: DeleteOptions,
     pub(super) dry_run: bool,
 }
 
-/// Kinds that answer with the object also when it is gone: typed clients expect it of them.
+/// Kinds whose DELETE response is the object even if it was removed at once, because typed clients expect that.
 const TOLD: [Kind; 3] = [Kind::Pod, Kind::Service, Kind::ServiceAccount];
 
-/// Answers a DELETE of an object: with the object if it goes later, else mostly with a Status.
+/// Handles a DELETE of an object. Responds with the object if it was only marked for deletion, otherwise (for most
+/// kinds) with a Status.
 ///
 /// # Errors
-/// 404 if there is no such object, 409 if it is not the one that the preconditions name.
+/// 404 if the object does not exist, 409 if the preconditions fail.
 pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused> {
     call.encoder()?;
     let wish = Wish::read(call, body).await?;
@@ -59,10 +60,10 @@ pub(super) async fn object(call: &Call, body: Body) -> Result<Response, Refused>
     }
 }
 
-/// Answers a DELETE of a collection, with the list of what was deleted.
+/// Handles a DELETE of a collection and responds with the deleted objects.
 ///
 /// # Errors
-/// 400 for selectors that can't be read, and what the deletion of an object says.
+/// 400 for a malformed selector, and any error from deleting an object.
 pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refused> {
     let filter = Filter::parse(&call.target, &call.query)?;
     let encoder = call.encoder()?;
@@ -88,11 +89,11 @@ pub(super) async fn collection(call: &Call, body: Body) -> Result<Response, Refu
     Ok(reply::json(StatusCode::OK, out))
 }
 
-/// Deletes objects with one proposal; those that somebody else wrote meanwhile, one by one.
+/// Deletes objects in one proposal, then retries individually those that were modified concurrently.
 async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object>, Refused> {
     let state = call.api.store.state();
     let (mut deleted, mut proposed, mut writes) = (Vec::new(), Vec::new(), Vec::new());
-    // Who is gone already was deleted by somebody else.
+    // Skip objects that another client has already deleted.
     for key in keys {
         let Some(old) = state.get(key) else { continue };
         match plan(call, &state, old, wish).await? {
@@ -125,7 +126,7 @@ async fn remove_all(call: &Call, keys: &[Key], wish: &Wish) -> Result<Vec<Object
 /// Deletes one object.
 ///
 /// # Errors
-/// 404 if there is no such object, 409 if it is not the one that the preconditions name.
+/// 404 if the object does not exist, 409 if the preconditions fail.
 pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Deleted, Refused> {
     for _ in 0..TRIES {
         let state = call.api.store.state();
@@ -146,25 +147,25 @@ pub(super) async fn remove(call: &Call, key: &Key, wish: &Wish) -> Result<Delete
         }
     }
     if call.target.subresource.is_some() {
-        // Many evictions at once race for one budget. Whoever drains a node tries again after a 429 only.
+        // Concurrent evictions race for the same disruption budget. `kubectl drain` retries only after a 429.
         return Err(reply::refuse(
             Reason::TooManyRequests,
-            "other evictions came first; please try again",
+            "the eviction conflicted with concurrent evictions; please try again",
         ));
     }
     Err(Status::stale(key.kind, &key.name).into())
 }
 
-/// What is to be done for a deletion.
+/// The action that a deletion requires.
 enum Plan {
-    /// Nothing more.
+    /// No write is needed: a dry run, or the object is already marked.
     Done(Deleted),
     Write(Write),
 }
 
 async fn plan(call: &Call, state: &State, old: &Object, wish: &Wish) -> Result<Plan, Refused> {
     if let Err(denied) = call.authorize_change(Change::Delete(old), state) {
-        // A node that confirms a pod's end again may meet its successor of the same name.
+        // A node that repeats a pod's deletion may hit a new pod with the same name. It then gets 404 instead of 403.
         let is_other = wish
             .options
             .uid
@@ -223,7 +224,7 @@ impl Deleted {
 }
 
 impl Wish {
-    /// Reads `metav1.DeleteOptions` from the body, or from the query if there is none.
+    /// Reads `metav1.DeleteOptions` from the body, or from the query if the body is empty.
     async fn read(call: &Call, body: Body) -> Result<Self, Refused> {
         let options = body::object(&call.headers, body).await?;
         if options.is_null() {
@@ -232,10 +233,10 @@ impl Wish {
         Self::parse(call, &options)
     }
 
-    /// Reads `metav1.DeleteOptions`; `dryRun` may stand in the query as well.
+    /// Parses `metav1.DeleteOptions`. `dryRun` may also be given in the query.
     ///
     /// # Errors
-    /// 400 and 422 for options that make no sense.
+    /// 400 or 422 for invalid options.
     pub(super) fn parse(call: &Call, options: &Value) -> Result<Self, Refused> {
         let listed = options["dryRun"]
             .as_array()

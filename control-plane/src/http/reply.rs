@@ -1,4 +1,4 @@
-//! Answers: JSON bodies, `Status` bodies, warnings.
+//! Builds HTTP responses: JSON bodies, `Status` bodies and warning headers.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -9,25 +9,25 @@ use hyper::body::Body as _;
 use serde::Serialize;
 use skiff_api::{Reason, Status};
 
-/// A request that failed, as its answer. Boxed because it is large and rare.
+/// The `Status` of a failed request. Boxed because it is large and rare.
 pub(crate) type Refused = Box<Status>;
 
-/// The media type of nearly every answer.
+/// The media type of nearly every response.
 pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The media type of logs and health checks.
 pub(crate) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
-/// A failure of one of the general kinds.
+/// Creates a failure `Status` from a reason and a message.
 pub(crate) fn refuse(reason: Reason, message: impl Into<String>) -> Refused {
     Box::new(Status::failure(reason, message))
 }
 
-/// An answer with a body that is at hand.
+/// A response whose body is already in memory.
 pub(crate) fn full(code: StatusCode, media: HeaderValue, body: impl Into<Bytes>) -> Response {
     with_body(code, media, Body::from(body.into()))
 }
 
-/// An answer with any body.
+/// A response with any body, including a stream.
 pub(crate) fn with_body(code: StatusCode, media: HeaderValue, body: Body) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = code;
@@ -35,7 +35,7 @@ pub(crate) fn with_body(code: StatusCode, media: HeaderValue, body: Body) -> Res
     response
 }
 
-/// The same answer to a request for its head alone.
+/// Turns a response into that for a HEAD request: same headers, no body.
 pub(crate) fn without_body(response: Response) -> Response {
     let (mut head, body) = response.into_parts();
     if let Some(length) = body.size_hint().exact() {
@@ -44,12 +44,12 @@ pub(crate) fn without_body(response: Response) -> Response {
     Response::from_parts(head, Body::empty())
 }
 
-/// An answer of JSON bytes.
+/// A response with already encoded JSON.
 pub(crate) fn json(code: StatusCode, body: impl Into<Bytes>) -> Response {
     full(code, JSON, body)
 }
 
-/// An answer of something that can be written as JSON.
+/// A response with `value` serialized as JSON.
 pub(crate) fn value(code: StatusCode, value: &impl Serialize) -> Response {
     match serde_json::to_vec(value) {
         Ok(body) => json(code, body),
@@ -57,7 +57,7 @@ pub(crate) fn value(code: StatusCode, value: &impl Serialize) -> Response {
     }
 }
 
-/// A `Status`, with the code that it names.
+/// A response with a `Status` body and its status code.
 pub(crate) fn status(status: &Status) -> Response {
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut response = json(code, serde_json::to_vec(status).unwrap_or_default());
@@ -76,7 +76,7 @@ pub(crate) fn status(status: &Status) -> Response {
     response
 }
 
-/// Adds one `Warning` header for each text: kubectl prints them.
+/// Adds one `Warning` header per message. kubectl prints them.
 pub(crate) fn warn(headers: &mut HeaderMap, warnings: &[String]) {
     for text in warnings {
         let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
@@ -87,7 +87,7 @@ pub(crate) fn warn(headers: &mut HeaderMap, warnings: &[String]) {
     }
 }
 
-/// Says when trying again makes sense.
+/// Sets the number of seconds after which the client should retry.
 pub(crate) fn retry_after(mut status: Status, seconds: u32) -> Refused {
     status.details.get_or_insert_default().retry_after_seconds = Some(seconds);
     Box::new(status)

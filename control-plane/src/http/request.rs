@@ -1,4 +1,4 @@
-//! A request about objects, taken apart: who wants to do what with which objects, and how.
+//! A parsed and authorized request for stored objects: user, verb, target and options.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -24,10 +24,10 @@ use crate::auth::{
 use crate::authn::{Caller, Credential};
 use crate::webhooks::Review;
 
-/// Warnings in one answer; each is a header, and clients bound the number of those.
+/// Maximum number of warnings per response. Each is a header, and clients limit the number of headers.
 const WARNINGS_MAX: usize = 64;
 
-/// What a request wants to do, in the words of authorization.
+/// The RBAC verb of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verb {
     Get,
@@ -41,10 +41,10 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    /// The verb of a method on a target.
+    /// Derives the verb from the HTTP method and the target.
     ///
     /// # Errors
-    /// 405 if the target has no such method.
+    /// 405 if the target does not support the method.
     pub(super) fn of(method: &Method, target: &Target, query: &Query) -> Result<Self, Refused> {
         let named = target.name.is_some();
         let is_written = matches!(
@@ -67,7 +67,8 @@ impl Verb {
             ("POST", Some(Subresource::Binding | Subresource::Eviction | Subresource::Token)) => {
                 Self::Create
             }
-            // A WebSocket begins with a GET, and the right to read must not give a shell.
+            // Counts as `create` even for GET: a WebSocket starts with a GET, and read permission must not grant a
+            // shell.
             (
                 "GET" | "POST",
                 Some(Subresource::Exec | Subresource::Attach | Subresource::PortForward),
@@ -80,7 +81,7 @@ impl Verb {
             ("DELETE", None) if target.kind() != Kind::Namespace => Self::DeleteCollection,
             _ => return Err(not_allowed()),
         };
-        // Creating needs a namespace to create in.
+        // A namespaced object can only be created under a namespace's path.
         let nowhere = verb == Self::Create
             && target.namespace.is_none()
             && target.kind().info().scope == skiff_api::Scope::Namespaced;
@@ -105,7 +106,7 @@ impl Verb {
     }
 }
 
-/// A request about objects, without its body.
+/// An authorized request for stored objects, without its body.
 pub(super) struct Call {
     pub(super) api: Arc<Api>,
     pub(super) verb: Verb,
@@ -116,15 +117,15 @@ pub(super) struct Call {
     pub(super) origin: Option<Origin>,
     pub(super) caller: Option<Caller>,
     pub(super) audit: Entry,
-    /// What the answer warns of, whether the request succeeds or not.
+    /// Warnings for the response; sent whether or not the request succeeds.
     pub(super) warnings: Mutex<Vec<String>>,
 }
 
 impl Call {
-    /// Takes the head of a request apart and authorizes it. There is no other way to a `Call`.
+    /// Parses the request head and authorizes it. This is the only way to create a `Call`.
     ///
     /// # Errors
-    /// 401, 403; 400 and 405 for a head that makes no sense.
+    /// 401 or 403 if access is denied, 400 or 405 for an invalid query or method.
     pub(super) async fn begin(
         api: Arc<Api>,
         target: Target,
@@ -164,18 +165,18 @@ impl Call {
         Ok(call)
     }
 
-    /// Who asks, as Kubernetes' `UserInfo`.
+    /// The caller, as a Kubernetes `UserInfo`.
     pub(super) fn user_info(&self) -> serde_json::Value {
         user_info(&self.who, self.caller.as_ref())
     }
 
-    /// Refuses a verb that the client may not use on the target.
+    /// Checks that the client may use `verb` on the target.
     ///
     /// # Errors
-    /// 403; 503 if that depends on a leader and there is none.
+    /// 403 if not; 503 if the decision needs a leader and there is none.
     pub(super) async fn authorize(&self, verb: Verb) -> Result<(), Refused> {
-        // A selector that can't be read selects nothing that would widen what is allowed.
-        // Other verbs do not obey one.
+        // A field selector can narrow the request enough to allow it. Only list and watch honor one here, and a
+        // malformed one counts as empty.
         let fields = self
             .query
             .get("fieldSelector")
@@ -203,10 +204,10 @@ impl Call {
         .await
     }
 
-    /// Refuses a change that the client may not make, though it may make others of this kind.
+    /// Authorizes this specific change, which may be forbidden even though the verb is allowed on the kind.
     ///
     /// # Errors
-    /// 403.
+    /// 403 if it is forbidden.
     pub(super) fn authorize_change(
         &self,
         change: Change<'_>,
@@ -225,7 +226,7 @@ impl Call {
         Ok(())
     }
 
-    /// Adds warnings to the answer, each once.
+    /// Adds warnings to the response, without duplicates.
     pub(super) fn warn(&self, warnings: Vec<String>) {
         for warning in warnings {
             let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
@@ -235,13 +236,13 @@ impl Call {
         }
     }
 
-    /// The warnings of the answer.
+    /// Drains the collected warnings and adds the API version's deprecation warning, if any.
     pub(super) fn take_warnings(&self) -> Vec<String> {
         let mut all = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
         all.drain(..).chain(self.target.of.deprecation()).collect()
     }
 
-    /// What admission needs to know of the request.
+    /// Builds the request context for admission.
     pub(super) fn admission<'a>(
         &'a self,
         state: &'a State,
@@ -256,7 +257,7 @@ impl Call {
         }
     }
 
-    /// The review of a write by webhooks, if the rules of any cover it. A new object has no `key` yet.
+    /// The webhook review for a write; `None` if no webhook's rules match it. `key` is `None` for a new object.
     pub(super) fn review<'a>(
         &'a self,
         state: &'a State,
@@ -278,7 +279,7 @@ impl Call {
         self.api.webhooks.review(state, attempt)
     }
 
-    /// Whether the rules of a webhook name some write to the request's target.
+    /// Whether any webhook's rules match a create, update or delete of the request's target.
     pub(super) fn may_be_reviewed(&self) -> bool {
         let (state, key) = (self.api.store.state(), self.key().ok());
         let writes = [Operation::Create, Operation::Update, Operation::Delete];
@@ -287,23 +288,23 @@ impl Call {
             .any(|write| self.review(&state, write, key.as_ref(), false).is_some())
     }
 
-    /// The version of a custom kind that the path names.
+    /// The resource in the request path, if it is a custom resource.
     pub(super) fn custom(&self) -> Option<&Resource> {
         Some(&self.target.of).filter(|of| of.kind().is_custom())
     }
 
-    /// The object's key.
+    /// The key of the object in the request path.
     ///
     /// # Errors
-    /// 404 if the path names a collection.
+    /// 404 if the path refers to a collection.
     pub(super) fn key(&self) -> Result<Key, Refused> {
         self.target.key().ok_or_else(not_found)
     }
 
-    /// How the client wants to read objects of the kind.
+    /// An encoder for the response form that the client requested.
     ///
     /// # Errors
-    /// 406 if it accepts no form that is served.
+    /// 406 if the client accepts no supported media type.
     pub(super) fn encoder(&self) -> Result<Encoder, Refused> {
         let form = negotiate::form(&self.headers, self.query.get("includeObject"))?;
         Ok(Encoder {
@@ -313,18 +314,18 @@ impl Call {
         })
     }
 
-    /// Whether the request only tries: `dryRun=All`.
+    /// Whether the request is a dry run (`dryRun=All`).
     ///
     /// # Errors
-    /// 422 for another word.
+    /// 422 for any other value.
     pub(super) fn dry_run(&self) -> Result<bool, Refused> {
         self.dry_run_or([])
     }
 
-    /// The same, with the values of `dryRun` in a body.
+    /// Like `dry_run`, but also considers the `dryRun` values `listed` in the request body.
     ///
     /// # Errors
-    /// 422 for another word.
+    /// 422 for any value other than `All`.
     pub(super) fn dry_run_or<'a>(
         &'a self,
         listed: impl IntoIterator<Item = &'a str>,
@@ -337,7 +338,7 @@ impl Call {
     }
 }
 
-/// Kubernetes' `UserInfo` of a request's sender.
+/// The Kubernetes `UserInfo` of a request's sender.
 pub(super) fn user_info(who: &Identity, caller: Option<&Caller>) -> serde_json::Value {
     caller.map_or_else(
         || Credential::from(who.clone()).user_info(),
@@ -345,10 +346,10 @@ pub(super) fn user_info(who: &Identity, caller: Option<&Caller>) -> serde_json::
     )
 }
 
-/// Reads the values of `dryRun`.
+/// Whether the `dryRun` values request a dry run.
 ///
 /// # Errors
-/// 422 for any other than `All`.
+/// 422 for any value other than `All`.
 fn dry_run<'a>(values: impl Iterator<Item = &'a str>) -> Result<bool, Refused> {
     let mut found = false;
     for value in values {
@@ -362,7 +363,7 @@ fn dry_run<'a>(values: impl Iterator<Item = &'a str>) -> Result<bool, Refused> {
     Ok(found)
 }
 
-/// The time.
+/// The current wall-clock time.
 pub(super) fn now() -> Millis {
     jiff::Timestamp::now().into()
 }

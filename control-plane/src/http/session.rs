@@ -1,5 +1,5 @@
-//! `pods/exec`, `attach` and `portforward`: options, admission, and the choice of a protocol.
-//! `streams.rs` carries the session from there.
+//! `pods/exec`, `attach` and `portforward`: option parsing, admission and protocol negotiation. The `streams` module
+//! then relays the session.
 
 use std::num::NonZeroU16;
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use super::socket::Upgrade;
 use super::{pod, read};
 use crate::streams::{PodLink, spdy, websocket};
 
-/// The header in which SPDY's clients offer protocols.
+/// The header in which SPDY clients list their protocols.
 const SPDY_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 const PORT_FORWARD: &str = "portforward.k8s.io";
 const TUNNELLED: &str = "SPDY/3.1+portforward.k8s.io";
-/// Stands for a client that offers no protocol.
+/// Placeholder protocol name for a client that offers none.
 const UNNAMED: &str = "";
 
-/// `PodExecOptions` and `PodAttachOptions`.
+/// The fields of Kubernetes' `PodExecOptions` and `PodAttachOptions`.
 #[derive(Deserialize)]
 struct ProcessOptions {
     container: Option<String>,
@@ -38,17 +38,17 @@ struct ProcessOptions {
     stdio: Stdio,
 }
 
-/// `PodPortForwardOptions`.
+/// The fields of Kubernetes' `PodPortForwardOptions`.
 #[derive(Deserialize)]
 struct PortOptions {
     #[serde(default)]
     ports: Vec<NonZeroU16>,
 }
 
-/// Answers exec and attach.
+/// Handles exec and attach.
 ///
 /// # Errors
-/// 400 for wrong options, 404 without such a pod, 503 without its agent; a webhook's denial.
+/// 400 for invalid options, 404 if the pod does not exist, 503 if its agent is unreachable, or a webhook's denial.
 pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Response, Refused> {
     let pod = read::find(call).await?;
     let is_exec = call.target.subresource == Some(Subresource::Exec);
@@ -68,7 +68,7 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
         command,
         mut stdio,
     } = admit(call, options).await?;
-    // A terminal has one output.
+    // A TTY merges stderr into stdout.
     stdio.stderr &= !stdio.tty;
     if !(stdio.stdin || stdio.stdout || stdio.stderr) {
         return Err(bad("you must specify at least 1 of stdin, stdout, stderr"));
@@ -93,10 +93,10 @@ pub(super) async fn process(call: &Call, upgrade: Option<Upgrade>) -> Result<Res
     Ok(answer)
 }
 
-/// Answers port-forward.
+/// Handles port-forward.
 ///
 /// # Errors
-/// 400 for wrong ports, 404 without such a pod; a webhook's denial.
+/// 400 for invalid ports, 404 if the pod does not exist, or a webhook's denial.
 pub(super) async fn port_forward(
     call: &Call,
     upgrade: Option<Upgrade>,
@@ -115,8 +115,13 @@ pub(super) async fn port_forward(
     let ports: Vec<u16> = ports.into_iter().map(NonZeroU16::get).collect();
     let pod = link(call, &pod)?;
     match (protocol, ports.len()) {
-        // SPDY names ports later. With ports in the query, webhooks would approve other ports than are used.
-        (PORT_FORWARD | TUNNELLED, 1..) => return Err(bad("with SPDY, streams name the ports")),
+        // SPDY specifies ports per stream. If the query could list ports too, webhooks would approve ports other than
+        // those actually used.
+        (PORT_FORWARD | TUNNELLED, 1..) => {
+            return Err(bad(
+                "the ports parameter is not allowed with SPDY: each stream specifies its own port",
+            ));
+        }
         (PORT_FORWARD, 0) => {
             upgrade.start(|stream| spdy::ports(skiff_streams::spdy::open(stream), pod))
         }
@@ -134,15 +139,15 @@ pub(super) async fn port_forward(
     Ok(answer)
 }
 
-/// Shows the options of a connection to the webhooks for CONNECT, and reads the options that they leave.
+/// Runs the CONNECT webhooks on the connection's options, and parses the possibly mutated options.
 ///
 /// # Errors
-/// A webhook's denial; 500 if a webhook has made the options unreadable.
+/// A webhook's denial, or 500 if a webhook made the options invalid.
 pub(super) async fn admit<T: DeserializeOwned>(
     call: &Call,
     mut options: Value,
 ) -> Result<T, Refused> {
-    // The client chooses how fresh its pod is, but not how fresh the webhooks are.
+    // Always use the latest state here: a client may request a stale pod, but never stale webhook configurations.
     let (state, key) = (call.api.read().await?, call.key()?);
     if let Some(review) = call.review(&state, Operation::Connect, Some(&key), false) {
         let (_, version, kind) = call.target.of.body_kind(call.target.subresource);
@@ -153,15 +158,15 @@ pub(super) async fn admit<T: DeserializeOwned>(
     serde_json::from_value(options).map_err(|err| {
         refuse(
             Reason::InternalError,
-            format!("a webhook left invalid options: {err}"),
+            format!("a webhook returned invalid options: {err}"),
         )
     })
 }
 
-/// The way to a pod.
+/// A handle for opening sessions to `pod` through its node's agent.
 ///
 /// # Errors
-/// 400 if the pod has no node.
+/// 400 if the pod is not scheduled.
 fn link(call: &Call, pod: &Object) -> Result<PodLink, Refused> {
     let node = pod.pod().and_then(|view| view.node.clone());
     let node = node.ok_or_else(|| {
@@ -178,7 +183,7 @@ fn link(call: &Call, pod: &Object) -> Result<PodLink, Refused> {
     })
 }
 
-/// Chooses the first of the client's protocols that is served. Returns it with the answer that says so.
+/// Picks the first protocol offered by the client that is supported. Returns it with the 101 response that confirms it.
 fn negotiate(
     call: &Call,
     upgrade: Option<Upgrade>,

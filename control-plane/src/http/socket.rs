@@ -1,5 +1,5 @@
-//! Connections that go on with another protocol than HTTP. Also watches over WebSocket, as Java clients open
-//! them: the events of the plain watch, each in a text frame of its own.
+//! HTTP connection upgrades. Also serves watches over WebSocket, as Java clients use them: each event of the plain
+//! watch is sent as one text frame.
 
 use std::io;
 
@@ -20,31 +20,31 @@ use skiff_streams::websocket::{Side::Server, accept};
 use super::reply::{Refused, refuse};
 use crate::listener::Talks;
 
-/// The port of an address that names none.
+/// The default port for an Origin or Host header that has none.
 const HTTPS: u16 = 443;
 
-/// A request to go on with another protocol.
+/// A client's request to switch the connection to another protocol.
 pub(super) struct Upgrade {
-    /// The value of the header `Upgrade`.
+    /// The value of the `Upgrade` header.
     pub(super) protocol: HeaderValue,
     connection: OnUpgrade,
     talks: Talks,
-    /// The answer to the key of a WebSocket.
+    /// The `Sec-WebSocket-Accept` value; `None` unless this is a WebSocket handshake.
     accept: Option<HeaderValue>,
 }
 
 impl Upgrade {
-    /// Takes the upgrade out of a request; `None` if the client wants plain HTTP.
+    /// Extracts the upgrade from a request; `None` for plain HTTP.
     ///
     /// # Errors
-    /// 403 if a page of another site asks. A browser shows the user's certificate for any page, and lets
-    /// every page open a WebSocket.
+    /// 403 for a cross-origin request. Browsers let any page open a WebSocket, and present the user's client
+    /// certificate for it.
     pub(super) fn take(parts: &mut Parts) -> Result<Option<Self>, Refused> {
         let Some(protocol) = parts.headers.get(UPGRADE).cloned() else {
             return Ok(None);
         };
         if !is_same_site(&parts.headers) {
-            let why = "a page of another site cannot open a WebSocket here";
+            let why = "cross-origin WebSocket requests are not allowed";
             return Err(refuse(Reason::Forbidden, why));
         }
         let is_websocket = protocol.as_bytes().eq_ignore_ascii_case(b"websocket");
@@ -69,13 +69,13 @@ impl Upgrade {
         self.accept.is_some()
     }
 
-    /// Adds the headers that name the next protocol.
+    /// Adds the `Connection` and `Upgrade` headers.
     pub(super) fn announce(&self, headers: &mut HeaderMap) {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, self.protocol.clone());
     }
 
-    /// The answer that agrees.
+    /// The 101 Switching Protocols response.
     pub(super) fn answer(&self) -> Response {
         let mut answer = Response::default();
         *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -88,8 +88,8 @@ impl Upgrade {
         answer
     }
 
-    /// Runs `talk` on the connection once the answer is sent. Every upgraded connection starts here. Dropping the
-    /// talk closes the connection and ends its sessions.
+    /// Runs `talk` on the connection once the response is sent. Every upgraded connection starts here. Dropping its
+    /// future closes the connection and terminates its sessions.
     pub(super) fn start<F>(self, talk: impl FnOnce(TokioIo<Upgraded>) -> F + Send + 'static)
     where
         F: Future<Output = io::Result<()>> + Send + 'static,
@@ -101,13 +101,13 @@ impl Upgrade {
                 Err(err) => Err(io::Error::other(err)),
             };
             if let Err(err) = talked {
-                tracing::debug!(error = %err, "an upgraded connection broke off");
+                tracing::debug!(error = %err, "upgraded connection failed");
             }
         });
         self.talks.spawn(talk);
     }
 
-    /// Sends the answer to a watch as frames. An answer that is no watch stays as it is.
+    /// Sends the events of a watch response as WebSocket frames. A response other than 200 OK is returned unchanged.
     pub(super) fn carry(self, watch: Response) -> Response {
         if watch.status() != StatusCode::OK {
             return watch;
@@ -118,7 +118,7 @@ impl Upgrade {
     }
 }
 
-/// Whether a request comes from no page, or from one of this server.
+/// Whether the request has no `Origin` header, or one that matches its `Host`.
 fn is_same_site(headers: &HeaderMap) -> bool {
     let Some(origin) = headers.get(ORIGIN) else {
         return true;
@@ -132,7 +132,7 @@ fn is_same_site(headers: &HeaderMap) -> bool {
     origin.is_some() && origin == host
 }
 
-/// Sends events until they or the client end. The client's messages are passed over.
+/// Sends events until the watch ends or the client disconnects. Messages from the client are ignored.
 async fn talk(mut client: Connection, mut events: Body) -> io::Result<()> {
     let mut reader = Server.reader(&mut client.from, &client.to);
     let listening = async {
@@ -156,7 +156,7 @@ async fn talk(mut client: Connection, mut events: Body) -> io::Result<()> {
     client.close(Server.close()).await
 }
 
-/// One text frame for each line.
+/// Encodes each non-empty line as a WebSocket text frame.
 fn texts(lines: &[u8]) -> Vec<u8> {
     let lines = lines.split(|byte| *byte == b'\n');
     let frames = lines

@@ -1,5 +1,5 @@
-//! The API's door to the store: states as fresh as asked, writes, and what their failures mean
-//! to a client.
+//! The API's interface to the store: reads at the requested freshness, writes, and the mapping of store errors to HTTP
+//! statuses.
 
 use std::time::{Duration, Instant};
 
@@ -13,18 +13,18 @@ use super::options::Freshness;
 use super::reply::{Refused, refuse, retry_after};
 use super::request::now;
 
-/// Seconds after which an overloaded or leaderless server may be asked again.
+/// `Retry-After` when the server is overloaded or has no leader.
 pub(super) const RETRY_SECONDS: u32 = 1;
 /// How long a read waits for a revision that this server has not seen, as in Kubernetes.
 const REVISION_WAIT: Duration = Duration::from_secs(3);
 
-/// What became of waiting for a revision.
+/// The result of waiting for a revision.
 pub(super) enum Reached {
-    /// It, or a later one.
+    /// A state at that revision or later.
     At(State),
-    /// It is yet to be made: nothing that was acknowledged has it.
+    /// The revision is in the future: no acknowledged write has reached it.
     Never {
-        /// The latest there is.
+        /// The current revision.
         latest: Revision,
     },
 }
@@ -40,7 +40,7 @@ impl Reached {
 }
 
 impl Api {
-    /// The latest state: all that was acknowledged is in it.
+    /// A linearizable read: the state includes every acknowledged write.
     ///
     /// # Errors
     /// 503 while there is no leader.
@@ -48,23 +48,22 @@ impl Api {
         self.store.read().await.map_err(|err| unreadable(&err))
     }
 
-    /// Refuses what only a server that hears from the others can do.
+    /// The error for a request that cannot be served while this server is cut off from the other servers.
     pub(super) fn cut_off() -> Refused {
         unreadable(&ReadError::NoLeader)
     }
 
-    /// A state as fresh as asked.
+    /// A state with the requested freshness.
     ///
     /// # Errors
-    /// 503 while there is no leader, 504 for a revision that is yet to come, 410 for one that is
-    /// gone.
+    /// 503 while there is no leader, 504 for a future revision, 410 for one that is no longer available.
     pub(super) async fn state(&self, freshness: Freshness) -> Result<State, Refused> {
         match freshness {
             Freshness::Latest => self.read().await,
             Freshness::Any => {
                 let state = self.store.state();
-                // A server that joined just now knows nothing yet; what it has is no old state,
-                // and whoever takes it for one would tear everything down.
+                // A server that has just joined has an empty state. Do not serve that as a stale read: clients would
+                // conclude that everything was deleted.
                 if state.revision() == Revision(0) {
                     return self.read().await;
                 }
@@ -89,10 +88,10 @@ impl Api {
         }
     }
 
-    /// Waits for a revision that the client has seen, maybe on another server.
+    /// Waits for a revision that the client has seen, possibly on another server.
     ///
     /// # Errors
-    /// 504 if it did not come in time and no leader could say whether it exists.
+    /// 504 if it did not arrive in time and no leader could confirm whether it exists.
     pub(super) async fn reach(&self, revision: Revision) -> Result<Reached, Refused> {
         let state = self.store.state();
         if state.revision() >= revision {
@@ -101,7 +100,7 @@ impl Api {
         let latest = async {
             match self.store.read().await {
                 Ok(state) => state,
-                // Without a leader, what is on its way may still come.
+                // Even without a leader, entries in flight may still arrive, so keep waiting.
                 Err(_) => std::future::pending().await,
             }
         };
@@ -117,7 +116,8 @@ impl Api {
         }
     }
 
-    /// The state that reads of a kind see: heartbeats are read as Leases but stored nowhere.
+    /// The state that reads of `kind` see. For Leases it includes node heartbeats, which are served as Leases but never
+    /// stored.
     pub(super) fn with_heartbeats(&self, kind: Kind, state: &State) -> State {
         if kind != Kind::Lease {
             return state.clone();
@@ -127,18 +127,18 @@ impl Api {
         State::restore(state.revision(), stored.chain(beating))
     }
 
-    /// Makes sure that this server led in `term` until now. One that was paused may have been
-    /// deposed long ago and not know it: nothing that it writes comes to pass, but what it refuses,
-    /// because an object is missing or is there, would be believed.
+    /// Confirms that this server has been the leader throughout `term`. A paused leader may have been deposed without
+    /// knowing it. Its writes cannot commit, but clients would trust its errors, such as "not found" or "already
+    /// exists".
     ///
     /// # Errors
-    /// 503 if it cannot be sure: the client asks again, and the leader answers.
+    /// 503 if leadership cannot be confirmed; the client's retry then reaches the current leader.
     pub(super) async fn led_since(&self, term: u64) -> Result<(), Refused> {
         self.read().await?;
         if self.store.is_leader() && self.store.status().term == term {
             return Ok(());
         }
-        let message = "the leadership changed while the request was looked at".to_owned();
+        let message = "the leader changed while the request was being processed".to_owned();
         Err(retry_after(
             Status::failure(Reason::ServiceUnavailable, message),
             RETRY_SECONDS,
@@ -148,15 +148,15 @@ impl Api {
     /// Proposes one write; `None` if its guard failed.
     ///
     /// # Errors
-    /// 503, 429, 413, 507 and 504 as the store says.
+    /// 503, 429, 413, 507 or 504, depending on the store's error.
     pub(super) async fn write(&self, write: Write) -> Result<Option<Object>, Refused> {
         outcome(self.propose(vec![write]).await?)
     }
 
-    /// Proposes writes.
+    /// Proposes a batch of writes.
     ///
     /// # Errors
-    /// 503, 429, 413, 507 and 504 as the store says.
+    /// 503, 429, 413, 507 or 504, depending on the store's error.
     pub(super) async fn propose(&self, writes: Vec<Write>) -> Result<Vec<Outcome>, Refused> {
         self.store
             .propose(writes)
@@ -165,19 +165,19 @@ impl Api {
     }
 }
 
-/// What became of one write; `None` if its guard failed.
+/// The written object of a single-write proposal; `None` if its guard failed.
 pub(super) fn outcome(outcomes: Vec<Outcome>) -> Result<Option<Object>, Refused> {
     match outcomes.into_iter().next() {
         Some(Outcome::Done(object)) => Ok(Some(object)),
         Some(Outcome::Conflict { .. }) => Ok(None),
         None => Err(refuse(
             Reason::InternalError,
-            "the store gave no outcome for the write",
+            "the store returned no outcome for the write",
         )),
     }
 }
 
-/// Time and chance for one admission.
+/// The timestamp and random values for one admission.
 pub(super) fn stamp() -> admit::Stamp {
     admit::Stamp::draw(&mut Stamper::new(now(), rand::rng().random()))
 }
@@ -218,7 +218,7 @@ pub(super) fn unwritable(err: &ProposeError) -> Refused {
         ),
         ProposeError::TooLarge { .. } => refuse(Reason::RequestEntityTooLarge, message),
         ProposeError::DiskFull => refuse(Reason::InsufficientStorage, message),
-        // The write may or may not have happened: the client has to look.
+        // The write may or may not have been committed: the client has to check.
         ProposeError::LeadershipLost => refuse(Reason::Timeout, message),
     }
 }

@@ -1,5 +1,5 @@
-//! `as=Table`: the columns that `kubectl get` prints. What they are is the kinds' matter
-//! (`engine/src/kinds/`).
+//! `as=Table` responses: the columns that `kubectl get` prints. The engine's `kinds` module defines the columns of each
+//! kind.
 
 use serde_json::json;
 use skiff_api::{Millis, Object, Resource};

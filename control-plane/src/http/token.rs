@@ -1,4 +1,4 @@
-//! TokenRequest: a new token of a ServiceAccount.
+//! TokenRequest: issues a token for a ServiceAccount.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -18,15 +18,16 @@ use super::request::{Call, now};
 use crate::auth::{What, Who, authorize};
 use crate::authn::account::{BINDABLE, Claims, ISSUER};
 
-/// The life that a token may have, and its default: Kubernetes' own.
+/// The allowed range of a token's lifetime, and its default. Both match Kubernetes.
 const SECONDS: RangeInclusive<i64> = 600..=1 << 32;
 const SECONDS_DEFAULT: i64 = 3600;
 const API_VERSION: &str = "authentication.k8s.io/v1";
 
-/// Answers the request.
+/// Handles a TokenRequest.
 ///
 /// # Errors
-/// 404 without the account or the bound object, 400, 409 and 422 for wrong terms, 403 for a node that may not.
+/// 404 if the ServiceAccount or the bound object does not exist, 400, 409 or 422 for an invalid spec, 403 if a node may
+/// not have this token.
 pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> {
     let mut request = access::question(API_VERSION, "TokenRequest", &call.headers, body).await?;
     let (key, dry_run, state) = (call.key()?, call.dry_run()?, call.api.read().await?);
@@ -86,7 +87,7 @@ pub(super) async fn issue(call: &Call, body: Body) -> Result<Response, Refused> 
     Ok(reply::value(StatusCode::CREATED, &answer))
 }
 
-/// The object that a token of an account is to end with.
+/// Resolves `boundObjectRef`: the object whose deletion invalidates the token.
 fn bound<'a>(reference: &Value, account: &Key, state: &'a State) -> Result<&'a Object, Refused> {
     let [kind, name, uid] = ["/kind", "/name", "/uid"].map(|field| text(reference, field));
     let found = Kind::in_group("", kind).filter(|kind| BINDABLE.contains(kind));

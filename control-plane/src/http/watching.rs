@@ -1,5 +1,5 @@
-//! Watches: JSON lines of what happens to the objects that pass a filter, as long as the client
-//! reads. A client that falls behind, or asks for what is forgotten, is told to start over.
+//! WATCH: streams changes of the objects that match a filter as JSON lines, for as long as the client reads. A client
+//! that falls behind, or requests a revision that is too old, gets an Expired error and must relist.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -24,19 +24,19 @@ use super::options::{Start, WatchOptions};
 use super::reply::{self, Refused};
 use super::store::Reached;
 
-/// Bytes of events sent at once.
+/// Approximate maximum number of bytes of events per chunk.
 const CHUNK: usize = 64 << 10;
-/// A bookmark says so often how far a quiet watch has got.
+/// Interval between bookmarks, which report the current revision of an idle watch.
 const BOOKMARKS: Duration = Duration::from_secs(60);
-/// A watch without a timeout of its own ends after this many seconds, at random, so that clients
-/// spread over servers again.
+/// Range of the random duration of a watch without its own timeout. Ending watches spreads clients over the servers
+/// again.
 const LASTS_SECONDS: std::ops::Range<u64> = 1800..3600;
 
-/// Answers a WATCH.
+/// Handles a WATCH.
 ///
 /// # Errors
-/// 400 and 422 for options that make no sense, 504 for a revision that does not come, 503 while this
-/// server hears nothing from the others.
+/// 400 or 422 for invalid options, 504 if the revision does not arrive in time, 503 while this server is cut off from
+/// the other servers.
 pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
     let options = WatchOptions::parse(&call.query)?;
     let filter = Filter::parse(&call.target, &call.query)?;
@@ -47,8 +47,8 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
     }
     let (from, initial) = match options.start {
         Start::Behind(revision) => {
-            // No list of ours can have given a revision that is not made yet: the client knows
-            // another history and has to start over.
+            // This cluster cannot have served a future revision. The client has seen a different history and must
+            // relist.
             if let Reached::Never { latest } = call.api.reach(revision).await? {
                 let why = format!("too large resource version: {revision}, current: {latest}");
                 return Ok(refused(&why));
@@ -93,7 +93,7 @@ pub(super) async fn answer(call: &Call) -> Result<Response, Refused> {
     ))
 }
 
-/// As Kubernetes does: the watch begins, and its only event says why it ends.
+/// A watch that starts with 200 OK and whose only event is an Expired error, as in Kubernetes.
 fn refused(why: &str) -> Response {
     let mut event = Vec::new();
     error(why, &mut event);
@@ -104,20 +104,20 @@ struct Watching {
     watch: Watch,
     filter: Filter,
     encoder: Encoder,
-    /// What is still to be told of the objects that were there at the beginning.
+    /// The existing objects that have yet to be sent as initial events.
     initial: Option<Objects>,
     /// The revision of the bookmark that ends the initial events, until it is sent.
     mark: Option<Revision>,
-    /// When the next bookmark is due, if the client wants any.
+    /// When the next bookmark is due, if the client allows bookmarks.
     bookmark_at: Option<Instant>,
     ends_at: Instant,
-    /// Turns true when this server hears nothing from the others any more: nothing would come.
+    /// Becomes true when this server is cut off from the other servers, so that no more events would arrive.
     cut_off: Receiver<bool>,
     redefined: Option<Redefined>,
     over: bool,
 }
 
-/// Tells when the definition of a custom kind changes or goes. Watches of the kind end then, as in Kubernetes.
+/// Detects that a custom kind's CRD was changed or deleted. Watches of that kind then end, as in Kubernetes.
 struct Redefined(Watch);
 
 impl Redefined {
@@ -127,7 +127,8 @@ impl Redefined {
         call.api.hub.watch(interest, now).ok().map(Self)
     }
 
-    /// Never ends for a built-in kind. A definition that is being deleted still has objects to tell of.
+    /// Completes when the CRD changes or is removed; never for a built-in kind. A terminating CRD does not count,
+    /// because the deletions of its objects must still be sent.
     async fn happened(this: Option<&mut Self>) {
         let Some(Self(watch)) = this else {
             return std::future::pending().await;
@@ -147,7 +148,7 @@ impl Redefined {
 }
 
 impl Watching {
-    /// The next lines; `None` at the end.
+    /// The next chunk of event lines; `None` when the watch is over.
     async fn next(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
         while out.is_empty() && !self.over {
@@ -160,7 +161,7 @@ impl Watching {
         (!out.is_empty()).then(|| out.into())
     }
 
-    /// Tells some of the objects that are there.
+    /// Appends the next chunk of initial ADDED events.
     fn begin(&mut self, out: &mut Vec<u8>) {
         let Some(objects) = &mut self.initial else {
             return;
@@ -179,7 +180,7 @@ impl Watching {
         }
     }
 
-    /// Waits for a change, a bookmark or the end.
+    /// Waits for the next change, the next bookmark or the end of the watch.
     async fn go_on(&mut self, out: &mut Vec<u8>) {
         let wakes = self
             .bookmark_at
@@ -197,7 +198,7 @@ impl Watching {
             },
             () = Redefined::happened(self.redefined.as_mut()) => self.over = true,
         }
-        // What waits already goes out with it.
+        // Add changes that are already queued to the same chunk.
         while !self.over && !out.is_empty() && out.len() < CHUNK {
             let Some(change) = self.watch.try_next() else {
                 return;
@@ -235,7 +236,7 @@ impl Watching {
     }
 }
 
-/// Waits until a flag is true, or nobody is left to set it.
+/// Waits until `flag` is true or its sender is dropped.
 async fn turned(flag: &mut Receiver<bool>) {
     drop(flag.wait_for(|set| *set).await);
 }

@@ -1,8 +1,8 @@
-//! Images on their way to nodes: `POST /skiff/v1/images?node=A&node=B` takes an archive as `docker save`
-//! makes it, and passes it on to the agents of these nodes, or of all that are ready. Nothing of it is
-//! kept here: the pieces go on as they come, to all at the pace of the slowest.
+//! Loads images onto nodes. `POST /skiff/v1/images?node=A&node=B` streams a `docker save` archive to the agents of the
+//! named nodes, or of all ready nodes. The server stores nothing: chunks are relayed as they arrive, at the speed of
+//! the slowest node.
 //!
-//! The answer is `{"nodes": [{"node": "A", "images": ["web:1"]}, {"node": "B", "error": "…"}]}`.
+//! The response is `{"nodes": [{"node": "A", "images": ["web:1"]}, {"node": "B", "error": "…"}]}`.
 
 use std::io;
 use std::sync::Arc;
@@ -31,32 +31,32 @@ use crate::http::query::Query;
 use crate::http::reply::{Refused, refuse, retry_after, status, value};
 use crate::nodes::Nodes;
 
-/// Archives that pass through at once; each holds some pieces for each node.
+/// Maximum number of concurrent uploads. Each buffers a few chunks per node.
 const LOADS_MAX: usize = 4;
-/// Seconds after which a refused one may be sent again.
+/// `Retry-After` for a rejected upload.
 const RETRY_SECONDS: u32 = 10;
-/// The largest archive: twice the largest images that people have.
+/// Archive size limit: about twice the size of the largest images in common use.
 const BYTES_MAX: u64 = 64 << 30;
-/// Pieces under way to each node.
+/// Number of chunks buffered per node.
 const PIECES: usize = 8;
-/// Whoever sends or takes nothing for so long is given up.
+/// Idle timeout for the uploading client and for each receiving node.
 const STALL: Duration = Duration::from_secs(60);
-/// How long an engine may take to unpack what it has got.
+/// Time allowed for Docker to unpack the archive after the upload.
 const UNPACK_MAX: Duration = Duration::from_secs(900);
-/// The longest answer of an agent: some names, or an error.
+/// Size limit for an agent's response, which holds image names or an error.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// What sending images to nodes needs.
+/// Shared state of the image upload route.
 struct Loads {
     store: Store,
     nodes: Nodes,
     places: Semaphore,
 }
 
-/// Where images are sent to.
+/// Path of the image upload route.
 pub(crate) const PATH: &str = "/skiff/v1/images";
 
-/// The route. It takes bodies of any length, so nothing may collect them before.
+/// The upload route. Its bodies can be of any size, so it must not be behind middleware that buffers them.
 pub(crate) fn router(store: Store, nodes: Nodes) -> Router {
     let places = Semaphore::new(LOADS_MAX);
     let loads = Loads {
@@ -83,11 +83,11 @@ async fn answer(
     }
 }
 
-/// A part of an archive on its way to a node.
+/// A chunk of the archive, sent to one node's delivery task.
 #[derive(Clone)]
 enum Piece {
     Data(Bytes),
-    /// The archive is whole. One that ends without this was broken off.
+    /// The archive is complete. A channel that closes without this marker means an aborted upload.
     End,
 }
 
@@ -99,7 +99,7 @@ impl Loads {
         archive: Body,
     ) -> Result<Vec<Value>, Refused> {
         let _place = self.places.try_acquire().map_err(|_| {
-            let message = "too many images are being sent to nodes";
+            let message = "too many image uploads are in progress";
             let busy = Status::failure(Reason::TooManyRequests, message);
             retry_after(busy, RETRY_SECONDS)
         })?;
@@ -108,7 +108,7 @@ impl Loads {
         tracing::info!(
             user,
             nodes = targets.join(", "),
-            "an image is sent to nodes"
+            "sending an image to nodes"
         );
         let sent = CancellationToken::new();
         let (pipes, deliveries): (Vec<_>, Vec<_>) = targets
@@ -123,12 +123,12 @@ impl Loads {
             sent.cancel();
             passed
         };
-        // If the archive breaks off, the agents' part of it is broken off as well.
+        // If the upload fails, the requests to the agents are aborted too.
         let (_, outcomes) = tokio::try_join!(pass_on, async { Ok(join_all(deliveries).await) })?;
         Ok(outcomes)
     }
 
-    /// Sends an archive to one node, and says what became of it.
+    /// Sends the archive to one node and returns that node's entry for the response.
     async fn deliver(
         &self,
         node: &str,
@@ -141,7 +141,7 @@ impl Loads {
         };
         let outcome = tokio::select! {
             outcome = self.ask(node, pieces) => outcome,
-            () = late => Err(format!("the node did not unpack it within {UNPACK_MAX:?}")),
+            () = late => Err(format!("the node did not unpack the image within {UNPACK_MAX:?}")),
         };
         match outcome {
             Ok(images) => json!({"node": node, "images": images}),
@@ -160,12 +160,15 @@ impl Loads {
         if is_good {
             return Ok(take("images"));
         }
-        // An agent of an earlier version knows no such request.
-        Err(take("message").as_str().unwrap_or("it failed").to_owned())
+        // The error may come from an older agent that does not support this request.
+        Err(take("message")
+            .as_str()
+            .unwrap_or("the agent failed to load the image")
+            .to_owned())
     }
 }
 
-/// The nodes that are asked for; all that are ready if none is.
+/// The named nodes, or all ready nodes if none is named.
 fn targets<'a>(
     state: &State,
     named: impl Iterator<Item = &'a str>,
@@ -189,7 +192,7 @@ fn targets<'a>(
     Ok(targets)
 }
 
-/// The body of a request to an agent. It breaks off if the archive does.
+/// Body of the request to an agent. It fails if the upload is aborted.
 fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Bytes>> + Send {
     stream::unfold(Some(pieces), async |pieces| {
         let mut pieces = pieces?;
@@ -201,7 +204,7 @@ fn frames(pieces: mpsc::Receiver<Piece>) -> impl Stream<Item = io::Result<Bytes>
     })
 }
 
-/// Passes an archive on to all that take it.
+/// Relays the archive to all nodes that keep accepting it.
 async fn pass_on<E: std::fmt::Display>(
     mut archive: impl Stream<Item = Result<Bytes, E>> + Unpin,
     mut pipes: Vec<mpsc::Sender<Piece>>,
@@ -209,7 +212,7 @@ async fn pass_on<E: std::fmt::Display>(
     let mut room = BYTES_MAX;
     while !pipes.is_empty() {
         let next = timeout(STALL, archive.next()).await.map_err(|_| {
-            let message = format!("nothing more of the image came within {STALL:?}");
+            let message = format!("the image upload stalled for {STALL:?}");
             refuse(Reason::Timeout, message)
         })?;
         let Some(data) = next else {
@@ -217,7 +220,7 @@ async fn pass_on<E: std::fmt::Display>(
             return Ok(());
         };
         let data = data.map_err(|error| {
-            let message = format!("the image broke off: {error}");
+            let message = format!("the image upload was interrupted: {error}");
             refuse(Reason::BadRequest, message)
         })?;
         let left = room.checked_sub(data.len() as u64).ok_or_else(|| {
@@ -230,7 +233,7 @@ async fn pass_on<E: std::fmt::Display>(
     Ok(())
 }
 
-/// Gives a piece to all. Those that do not take it in time get no more.
+/// Sends a chunk to all nodes, and drops those that do not accept it in time.
 async fn hand(pipes: &mut Vec<mpsc::Sender<Piece>>, piece: &Piece) {
     let handed = pipes
         .iter()
@@ -288,6 +291,6 @@ mod tests {
         let (pipe, _pieces) = mpsc::channel(PIECES);
         let silent = stream::pending::<Result<Bytes, io::Error>>();
         let refused = pass_on(silent, vec![pipe]).await.unwrap_err();
-        assert_eq!(refused.message, "nothing more of the image came within 60s");
+        assert_eq!(refused.message, "the image upload stalled for 60s");
     }
 }

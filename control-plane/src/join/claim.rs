@@ -1,5 +1,5 @@
-//! Whose a node's name is: it belongs to the key that joined first. The Node and the key in it are
-//! one write, so that of two agents that ask at once only one gets the name.
+//! Binds a node name to the first key that joins with it. The Node and its key are created in one write, so only one of
+//! two concurrent agents gets the name.
 
 use serde_json::json;
 use skiff_api::identity::{CERTIFIED_BY, PUBLIC_KEY};
@@ -10,15 +10,15 @@ use skiff_store::Store;
 use crate::credentials::{self, KeyHash};
 use crate::http::reply;
 
-/// How often a write is tried again when somebody else wrote the Node in between.
+/// Maximum attempts when the Node is changed concurrently.
 const TRIES: usize = 16;
-/// Seconds after which an agent may ask again.
+/// `Retry-After` for a write that failed temporarily.
 const RETRY_SECONDS: u32 = 1;
 
-/// Gives a name to the key that asks for it, and writes down which CA certifies that.
+/// Binds a node name to a key and records which CA certifies it.
 ///
 /// # Errors
-/// 409 if the name is another key's, with the way out; 503 if that cannot be written down now.
+/// 409, with the remedy, if the name is bound to another key; 503 if the write fails.
 pub(super) async fn joined(
     store: &Store,
     node: &str,
@@ -30,11 +30,11 @@ pub(super) async fn joined(
     write(store, decide).await
 }
 
-/// Writes down the key that a node is about to get a certificate for, having shown another one or
-/// the same; `shown` is absent if a server of an older version forwarded the request.
+/// Records the key `asked` that a node is renewing its certificate for. `shown` is the key that it authenticated with,
+/// absent if an older server forwarded the request.
 ///
 /// # Errors
-/// 404 if the Node is gone, 503 if the key cannot be written down now.
+/// 404 if the Node was deleted; 503 if the write fails.
 pub(super) async fn renewed(
     store: &Store,
     node: &str,
@@ -70,7 +70,9 @@ async fn write(
             return Ok(());
         }
     }
-    Err(retry("others change the Node all the time".into()))
+    Err(retry(
+        "the Node keeps being changed concurrently; try again".into(),
+    ))
 }
 
 fn join(
@@ -91,7 +93,7 @@ fn join(
         return Ok(Some(draft.create()));
     };
     if found.meta().deletion.is_some() {
-        let why = "it is being deleted; join again when it is gone";
+        let why = "the node is being deleted; join again after the deletion has finished";
         return Err(Status::conflict(Kind::Node, node, why));
     }
     let keys = found.node().map_or(&[][..], |node| &node.public_keys);
@@ -105,8 +107,9 @@ fn join(
         return Ok(draft.write());
     }
     let why = format!(
-        "the name belongs to another machine's key; give this one another name with --name, or, if \
-         the other is gone or has lost its data directory, free the name: skiff node remove {node}"
+        "a node with this name already exists and has a different key; choose another name with --name \
+             or, if the old machine is gone or lost its data directory, free the name: skiff node remove \
+             {node}"
     );
     Err(Status::conflict(Kind::Node, node, &why))
 }
@@ -126,7 +129,7 @@ fn renew(
     if certified_by.is_some() {
         draft.annotate(CERTIFIED_BY, certified_by);
     }
-    // Whose a name is that belongs to nobody yet is written down when the new certificate is used.
+    // A name without any key yet is bound later, when the new certificate is first used.
     if let Some(shown) = shown.or(known.as_ref()) {
         draft.annotate(PUBLIC_KEY, Some(&credentials::renewed(shown, asked)));
     }
@@ -175,7 +178,7 @@ mod tests {
                 "an agent's of before",
                 json!({AGENT_ID: "x"}),
                 &one,
-                Err("another machine's key"),
+                Err("has a different key"),
             ),
         ];
         let mut stamper = Stamper::new(Millis(0), 1);

@@ -1,5 +1,5 @@
-//! Checks `--join` and the token of a server that is a member already. They are not needed any more, and the
-//! command line of its first start must keep working, but one that names another cluster is a mistake.
+//! Checks `--join` and the token when an existing member restarts. Both are ignored, so that the original command line
+//! keeps working, but they must not refer to a different cluster.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use crate::ask::{Ask, AskError};
 use crate::members::record::Record;
 use crate::pki::{Pki, joining_tls};
 
-/// How long the start waits for a server that `--join` names.
+/// Timeout for probing a `--join` server at startup.
 const PROBE_MAX: Duration = Duration::from_secs(2);
 
-/// What is known without asking anybody.
+/// The facts that can be established without contacting another server.
 #[derive(Clone, Copy, Debug)]
 struct Facts {
     /// The token is for a CA that this server does not trust.
@@ -30,14 +30,14 @@ struct Facts {
 enum Verdict {
     Start,
     Refuse,
-    /// Refuse if a server of `--join` has the token's CA.
+    /// Refuse to start if a `--join` server has the token's CA.
     AskForTokensCa,
-    /// Refuse if a server of `--join` does not have this server's CA.
+    /// Refuse to start if a `--join` server does not have this server's CA.
     AskForOwnCa,
 }
 
-/// A member that joined earlier never depends on what is at the `--join` address today: that host may have
-/// been rebuilt, and the quorum needs this server all the more.
+/// Decides how to check the options. A member that joined earlier must start even if the `--join` host now belongs to
+/// another cluster: that host may have been rebuilt, and then the quorum needs this server.
 const fn verdict(facts: Facts) -> Verdict {
     match facts {
         Facts {
@@ -57,7 +57,7 @@ const fn verdict(facts: Facts) -> Verdict {
     }
 }
 
-/// Refuses a token or a `--join` of another cluster than that of the data directory.
+/// Rejects a token or `--join` address that belongs to a different cluster than the data directory.
 ///
 /// # Errors
 /// [`JoinError::OtherCluster`].
@@ -105,8 +105,8 @@ pub(crate) async fn check_restart(
     match (invitation.servers.is_empty(), facts.is_lone_founder) {
         (true, _) => {}
         (false, true) => tracing::warn!(
-            "--join is ignored: the data directory holds a cluster of which this is the only server. To join \
-             another cluster, move the directory away"
+            "--join is ignored: the data directory already holds a single-server cluster. To join another \
+                 cluster, move the directory away"
         ),
         (false, false) => tracing::info!(
             member = record.id,
@@ -116,7 +116,8 @@ pub(crate) async fn check_restart(
     Ok(())
 }
 
-/// Whether a server's certificate is of the CA with this hash; `None` if it is unreachable. Sends no request.
+/// Whether a server's certificate was issued by the CA with this hash; `None` if it is unreachable. Only performs a TLS
+/// handshake.
 async fn has_ca(address: &str, hash: &str) -> Option<bool> {
     let tls = Arc::new(joining_tls(hash).ok()?);
     let ask = Ask {

@@ -1,4 +1,5 @@
-//! A server on the loopback also listens on the bridge of its machine's pods: `kubernetes.default` leads there.
+//! A server that listens on loopback also listens on its machine's pod bridge, so that pods can reach
+//! `kubernetes.default`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,10 +10,10 @@ use tokio::net::TcpStream;
 
 use crate::bootstrap::network::{bridge_address, settings};
 
-/// How often the bridge's address is looked up.
+/// Interval for checking the bridge's address.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// Hands on the connections to a port of the bridge, for as long as it is polled.
+/// Accepts connections on the bridge's address and passes them to `serve`, until the future is dropped.
 pub(super) async fn accept(
     store: &Store,
     port: u16,

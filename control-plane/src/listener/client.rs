@@ -1,5 +1,4 @@
-//! The connection of a client of the API: HTTP/1.1 or HTTP/2. A client that has not shown who it is gets
-//! less of our memory.
+//! Serves an API client's connection over HTTP/1.1 or HTTP/2. Clients without a certificate get lower memory limits.
 
 use std::convert::Infallible;
 use std::io;
@@ -26,40 +25,40 @@ use crate::authn::{Recognized, TOKEN_BYTES_MAX};
 use crate::credentials::Presented;
 use crate::handler::Handler;
 
-/// How long requests under way may take to finish once the server stops; watches never do.
+/// Time allowed for requests in progress to finish when the server stops. Watches are cut off after it.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(1);
-/// A client that says nothing on HTTP/2 is asked so often whether it is still there, and has as long to
-/// answer.
+/// Interval of HTTP/2 keep-alive pings on an idle connection, and the timeout for their response.
 const PING: Duration = Duration::from_secs(20);
 
-/// The longest request head on HTTP/2, and without a certificate: the longest token, and 16 KiB for the rest.
+/// Request header limit for HTTP/2 and for clients without a certificate: the largest token plus 16 KiB.
 const HEAD_MAX: usize = TOKEN_BYTES_MAX + (16 << 10);
 
-/// What a connection may take of our memory.
+/// Memory limits of one connection.
 struct Bounds {
-    /// Requests under way on HTTP/2.
+    /// Maximum number of concurrent HTTP/2 requests.
     streams: u32,
-    /// Bytes of bodies on HTTP/2 that came and were not taken yet.
+    /// HTTP/2 flow control window: body bytes received but not yet read.
     window: u32,
-    /// Bytes read at once on HTTP/1.1, and so the longest head.
+    /// HTTP/1.1 read buffer size, which also limits the request headers.
     buffer: usize,
 }
 
-/// kubectl and agents have a handful of requests under way, load generators some hundreds.
+/// Limits for clients with a certificate. kubectl and agents make a few concurrent requests, load generators a few
+/// hundred.
 const KNOWN: Bounds = Bounds {
     streams: 1024,
     window: 1 << 20,
     buffer: 400 << 10,
 };
-/// Enough for health checks, for joining, and for clients with a token.
+/// Limits for clients without a certificate: enough for health checks, joining and bearer tokens.
 const STRANGER: Bounds = Bounds {
     streams: 128,
     window: 64 << 10,
     buffer: HEAD_MAX,
 };
 
-/// What is said on a connection that has ended with HTTP and goes on with another protocol. A request
-/// brings it as an extension.
+/// The tasks that serve a connection after it was upgraded from HTTP to another protocol. Attached to each request as
+/// an extension.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Talks {
     tasks: TaskTracker,
@@ -67,13 +66,13 @@ pub(crate) struct Talks {
 }
 
 impl Talks {
-    /// Runs a task until it ends or the connection has to.
+    /// Spawns a task that is cancelled when the connection must close.
     pub(crate) fn spawn(&self, talk: impl Future<Output = ()> + Send + 'static) {
         let over = self.over.clone();
         self.tasks.spawn(over.run_until_cancelled_owned(talk));
     }
 
-    /// Ends all tasks when something happens.
+    /// Cancels all tasks when `event` completes.
     pub(crate) fn end_with(&self, event: impl Future<Output = ()> + Send + 'static) {
         let over = self.over.clone();
         tokio::spawn(async move {
@@ -88,7 +87,7 @@ impl Talks {
     }
 }
 
-/// Serves a client until it leaves, has to leave, is refused, or the server stops.
+/// Serves a client until it disconnects, the limiter evicts it, its certificate is rejected, or the server stops.
 pub(super) async fn serve(
     stream: TlsStream<TcpStream>,
     handler: &Handler,
@@ -132,7 +131,7 @@ pub(super) async fn serve(
             return ended.map_err(io::Error::other);
         }
         () = place.dismissed() => if !is_known { return Ok(()) },
-        // Requests are refused in words by now, and need the connection for that.
+        // Keep the connection open briefly, so that requests receive the reason for the rejection.
         _ = refusal.as_mut() => {
             let ended = tokio::time::timeout(DRAIN_MAX, connection).await;
             return ended.unwrap_or(Ok(())).map_err(io::Error::other);
@@ -140,12 +139,12 @@ pub(super) async fn serve(
         () = stop.cancelled() => {}
     }
     connection.as_mut().graceful_shutdown();
-    // Watches never end by themselves; the rest has a moment to finish.
+    // Give ordinary requests time to finish. Watches never finish by themselves.
     let ended = tokio::time::timeout(DRAIN_MAX, connection).await;
     ended.unwrap_or(Ok(())).map_err(io::Error::other)
 }
 
-/// Who asks, for the handlers of each request.
+/// The request extensions that identify the client: its address, identity and key.
 fn introduction(shown: Option<&Presented>, stream: &TlsStream<TcpStream>) -> Extensions {
     let mut about = Extensions::new();
     if let Ok(from) = stream.get_ref().0.peer_addr() {
@@ -158,7 +157,8 @@ fn introduction(shown: Option<&Presented>, stream: &TlsStream<TcpStream>) -> Ext
     about
 }
 
-/// HTTP within these bounds. There are no times here: whoever says nothing is told to go by the door.
+/// Configures HTTP with the given limits. No read timeouts are set, because the connection limiter closes idle
+/// connections.
 fn builder(bounds: &Bounds) -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder
@@ -178,7 +178,7 @@ fn builder(bounds: &Bounds) -> auto::Builder<TokioExecutor> {
     builder
 }
 
-/// The body of an answer: its request is under way until the client has all of it.
+/// A response body that keeps its request counted as in progress until it is fully sent.
 struct Answer {
     body: Body,
     _under_way: UnderWay,

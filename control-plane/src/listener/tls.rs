@@ -1,5 +1,5 @@
-//! The TLS side of the port. It follows the cluster's CAs: a client is believed as long as the CA is trusted
-//! that has signed its certificate, on open connections as well.
+//! TLS configuration of the server's port. It tracks CA rotation: a client certificate is accepted only while its CA is
+//! trusted, even on connections that are already open.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -14,33 +14,33 @@ use crate::pki::{AlsoExpired, Authorities, Current, Pki};
 /// Why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// The keys and certificates do not fit together.
-    #[error("use the server's certificate")]
+    /// The keys and certificates do not match.
+    #[error("cannot use the server's certificate")]
     Certificate(#[source] rustls::Error),
     /// The verifier of client certificates cannot be built.
-    #[error("trust the CA for clients")]
+    #[error("cannot build the verifier for client certificates")]
     Verifier(#[source] rustls::client::VerifierBuilderError),
 }
 
-/// How connections are taken in.
+/// Accepts TLS connections, using the currently trusted CAs.
 pub struct Tls {
     authorities: watch::Receiver<Arc<Authorities>>,
     shown: Arc<Current>,
     made: Mutex<Made>,
 }
 
-/// A configuration and the CAs that it is for. With the configuration goes the memory of earlier sessions:
-/// nobody can resume one whose certificate is trusted no more.
+/// A TLS configuration and the CAs it was built for. Replacing it also discards the session cache, so a session with a
+/// certificate that is no longer trusted cannot be resumed.
 struct Made {
     of: Arc<Authorities>,
     config: Arc<rustls::ServerConfig>,
 }
 
-/// The TLS side of the port: our certificate, and client certificates of the cluster's CAs if a client has
-/// one. Requests without any are refused later, by what they ask for.
+/// Builds the port's TLS configuration: the server's certificate, and optional client certificates from the cluster's
+/// CAs. Requests without a client certificate are left to authorization.
 ///
 /// # Errors
-/// [`TlsError`] if the PKI's files do not fit together.
+/// [`TlsError`] if the keys and certificates do not match.
 pub fn tls_config(pki: &Pki) -> Result<Tls, TlsError> {
     let (authorities, shown) = (pki.follow_authorities(), pki.current());
     let made = make(authorities.borrow().clone(), &shown)?;
@@ -71,27 +71,29 @@ fn make(of: Arc<Authorities>, shown: &Arc<Current>) -> Result<Made, TlsError> {
 }
 
 impl Tls {
-    /// For a connection that begins now.
+    /// The acceptor for a new connection. Rebuilds the configuration if the CAs have changed.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         let now = self.authorities.borrow().clone();
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if !Arc::ptr_eq(&made.of, &now) {
             match make(now, &self.shown) {
                 Ok(newer) => *made = newer,
-                Err(error) => tracing::error!(%error, "the new CA cannot be used for connections"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot build a TLS configuration with the new CA")
+                }
             }
         }
         made.config.clone().into()
     }
 
-    /// Waits until the CA with this name is trusted no more.
+    /// Waits until the CA with this name is no longer trusted.
     pub(super) fn distrusts(&self, issuer: &[u8]) -> impl Future<Output = ()> + Send + use<> {
         let (mut authorities, issuer) = (self.authorities.clone(), issuer.to_owned());
         async move {
             let is_gone = |now: &Arc<Authorities>| !now.trusts(&issuer);
             let has_ended = authorities.wait_for(is_gone).await.is_err();
             if has_ended {
-                // The server stops.
+                // The sender is dropped only at shutdown, which must not look like a revoked CA.
                 std::future::pending().await
             }
         }

@@ -1,4 +1,5 @@
-//! The loops of HorizontalPodAutoscalers: one measures and scales, the other starts targets that are at zero.
+//! The two HorizontalPodAutoscaler loops: one collects metrics and scales, the other scales targets up from zero when
+//! requests arrive.
 
 use std::time::{Duration, Instant};
 
@@ -10,12 +11,12 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 use super::{BATCH, Heard, RETRY, propose, stamper};
 use crate::nodes::Caller;
 
-/// The time between two decisions. Without an autoscaler no node is asked.
+/// Interval between scaling decisions. Nodes are queried only if an autoscaler exists.
 const PACE: Duration = Duration::from_secs(5);
-/// How often a start is tried for one report: controllers may write to the target at the same time.
+/// Attempts to scale up from zero per gateway report; controllers may be writing to the target concurrently.
 const WAKE_TRIES: usize = 5;
 
-/// Runs until it is dropped.
+/// Runs both loops until the future is dropped.
 pub(super) async fn run(store: Store, heard: Heard) {
     tokio::join!(scale(&store, &heard), wake(&store, &heard));
 }

@@ -1,4 +1,4 @@
-//! The loop that looks at the canaries which gateways report on, and does what the engine decides.
+//! The canary loop: passes the gateways' canary statistics to the engine and applies its decisions.
 
 #[cfg(test)]
 mod tests;
@@ -14,10 +14,10 @@ use tokio::time::MissedTickBehavior;
 use super::propose;
 use crate::network::canary::{Canaries, Trial};
 
-/// Gateways report every two seconds: looking more often would show nothing new.
+/// Polling interval. Gateways report only every two seconds, so a shorter one would gain nothing.
 const PACE: Duration = Duration::from_secs(1);
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, canaries: Canaries) {
     canaries.forget();
     let mut pace = tokio::time::interval(PACE);
@@ -28,7 +28,7 @@ pub(super) async fn run(store: Store, canaries: Canaries) {
     }
 }
 
-/// Decides about every canary once, and does it.
+/// Evaluates every canary once and applies the decisions.
 async fn pass(store: &Store, canaries: &Canaries, now: Instant) {
     let state = store.state();
     let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
@@ -43,8 +43,8 @@ async fn pass(store: &Store, canaries: &Canaries, now: Instant) {
     }
 }
 
-/// Changes the Ingress, and tells of it if that could be done: a change that came first wins, and the
-/// next pass decides on what it left. Whether all was done.
+/// Updates the Ingress and, if that succeeds, records the Event. Returns whether both writes were applied. A concurrent
+/// change wins, and the next pass decides again.
 async fn steer(store: &Store, steering: Steering) -> bool {
     if let Some(write) = steering.write
         && !is_done(store, write).await

@@ -7,10 +7,10 @@ use skiff_store::Store;
 
 use super::{BATCH, propose, stamper};
 
-/// How often the report is repeated: well within the hour for which an Event is kept.
+/// Interval between reports; well within the hour for which an Event is kept.
 const PACE: Duration = Duration::from_secs(600);
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store) {
     loop {
         let state = store.state();
@@ -18,7 +18,7 @@ pub(super) async fn run(store: Store) {
             return;
         };
         if reports.is_empty() {
-            // This leader refuses new ones, so there is nothing to look for in the rest of its term.
+            // This leader rejects new defects, so no further scan is needed during its term.
             return std::future::pending().await;
         }
         for batch in reports.chunks(BATCH) {

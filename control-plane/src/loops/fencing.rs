@@ -1,5 +1,5 @@
-//! The loop that answers heartbeats with leases, and removes fenced pods whose lease is over. One loop does
-//! both, so no lease is granted for a pod whose removal is under way.
+//! The fencing loop: grants leases in response to heartbeats, and deletes fenced pods whose lease has expired. One loop
+//! does both, so that no lease is granted for a pod that is being deleted.
 
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ use skiff_store::Store;
 use super::{HEALTH_PACE, stamper, told};
 use crate::nodes::Nodes;
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
     let (mut grantor, mut granting_in, begun) = (Grantor::default(), 0, Instant::now());
     loop {
@@ -24,7 +24,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
             grantor = Grantor::default();
         }
         let sent = nodes.sent();
-        // The read shows that no other server has led before those heartbeats arrived.
+        // The linearizable read proves that this server was still the leader when those heartbeats arrived.
         let Some(state) = store
             .read()
             .await
@@ -39,7 +39,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
             .iter()
             .for_each(|(node, grant)| nodes.grant(node, grant));
         if !fencing.writes.is_empty() {
-            // A refused write is planned again.
+            // A refused write is retried by the next iteration.
             told(store.propose_in(term, fencing.writes).await).ok();
         }
     }

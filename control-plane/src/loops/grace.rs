@@ -1,5 +1,5 @@
-//! The loop that has agents ping the pods of nodes in their restart grace. The leader itself may have no
-//! route to any pod.
+//! The loop that has other agents ping the pods of a node that is in its restart grace period. The leader cannot ping
+//! them itself, because it may have no route to pods.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -15,12 +15,12 @@ use tokio::time::{MissedTickBehavior, timeout};
 use super::{HEALTH_PACE, RECONNECT, heard_since, propose, stamper};
 use crate::nodes::{Caller, Nodes};
 
-/// How long a witness may take beyond its wait for replies.
+/// Time allowed for the pinging agent's response, on top of the ping timeout.
 const REPLY_MAX: Duration = Duration::from_secs(1);
-/// The longest reply: enough for all addresses of a request.
+/// Maximum response size: enough for all addresses of a request.
 const BYTES_MAX: usize = 4096;
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
     let mut pace = tokio::time::interval(HEALTH_PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -35,7 +35,7 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
             writes.extend(monitor.conclude(round, &replies));
         }
         if !writes.is_empty() {
-            // A refused write is planned again in the next round.
+            // A refused write is retried in the next round.
             propose(&store, writes).await.ok();
         }
     }
@@ -49,7 +49,8 @@ async fn ask_all(nodes: &Nodes, requests: &Pings) -> Pings {
     join_all(asked).await.into_iter().flatten().collect()
 }
 
-/// The addresses that answered a witness. None if it could not tell, as older agents cannot.
+/// Has the agent of node `witness` ping `addresses`, and returns those that replied. `None` if the request fails, as it
+/// does with older agents.
 async fn ask(
     nodes: &Nodes,
     witness: &str,

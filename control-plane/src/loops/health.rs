@@ -1,5 +1,5 @@
-//! The loop that looks at the agents' heartbeats: which nodes are lost, and what becomes of their
-//! pods. A node is lost after three seconds of silence.
+//! The node health loop: decides from the agents' heartbeats which nodes are lost and what happens to their pods. A
+//! node is lost after three seconds without a heartbeat.
 
 use std::time::Duration;
 
@@ -12,15 +12,15 @@ use tokio::time::MissedTickBehavior;
 use super::propose;
 use crate::nodes::Nodes;
 
-/// Silence is measured in seconds; looking this often adds little to the time until it is noticed.
+/// Interval between checks. Heartbeat timeouts are seconds long, so this adds little to the detection time.
 pub const PACE: Duration = Duration::from_millis(250);
 
-/// A node that a new leader has never heard gets this much more time, for its agent to learn of
-/// this server and to dial it. A node that it heard before it was elected gets none: agents beat
-/// to every server, so it is judged by its own silence.
+/// Extra time for a node from which a new leader has never received a heartbeat, so that its agent can discover this
+/// server and connect. Other nodes get none: agents send heartbeats to every server, so those from before the election
+/// count.
 pub const RECONNECT: Duration = Duration::from_secs(10);
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, nodes: Nodes) {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -31,14 +31,14 @@ pub(super) async fn run(store: Store, nodes: Nodes) {
         let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
         let plan = node_health(&store.state(), &heartbeats, &mut stamper);
         if !plan.writes.is_empty() {
-            // A refused or failed write is planned again at the next look.
+            // A refused or failed write is retried at the next check.
             propose(&store, plan.writes).await.ok();
         }
     }
 }
 
-/// The heartbeats as a leader counts them that began to listen `since` after its server started,
-/// [`RECONNECT`] included.
+/// Adjusts `heartbeats` as if this server had only started listening `since` after its startup. Callers include
+/// [`RECONNECT`] in `since`.
 #[must_use]
 pub fn heard_since(mut heartbeats: Heartbeats, since: Duration) -> Heartbeats {
     heartbeats.listening = heartbeats.listening.saturating_sub(since);

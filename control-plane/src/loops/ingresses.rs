@@ -1,4 +1,4 @@
-//! The loop that writes into the status of Ingresses where clients reach the gateways.
+//! The loop that writes the gateways' addresses into the status of Ingresses.
 
 use std::time::{Duration, Instant};
 
@@ -11,14 +11,14 @@ use tokio::time::MissedTickBehavior;
 use super::{BATCH, propose};
 use crate::network::gateways::Gateways;
 
-/// Gateways report as often: looking more often would show nothing new.
+/// Polling interval; the same as the gateways' report interval.
 const PACE: Duration = Duration::from_secs(2);
 
-/// How long a new leader listens before it writes: each gateway has told by then, so that none is
-/// taken for gone.
+/// How long a new leader waits before its first write. Every gateway has reported by then, so none is mistaken for
+/// absent.
 const LISTEN: Duration = Duration::from_secs(6);
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, gateways: Gateways) {
     tokio::time::sleep(LISTEN).await;
     let mut pace = tokio::time::interval(PACE);
@@ -29,10 +29,10 @@ pub(super) async fn run(store: Store, gateways: Gateways) {
         let reached = gateways.reached(&state, Instant::now());
         let mut stamper = Stamper::new(Millis::from(jiff::Timestamp::now()), rand::random());
         let mut writes = ingress_statuses(&state, &reached, &mut stamper);
-        // The rest is still to be done at the next pass.
+        // The next pass handles the rest.
         writes.truncate(BATCH);
         if !writes.is_empty() && propose(&store, writes).await.is_err() {
-            tracing::debug!("the addresses of gateways are written later");
+            tracing::debug!("cannot write gateway addresses to Ingress statuses; will retry");
         }
     }
 }

@@ -1,11 +1,11 @@
-//! The keys that a loop has to look at, now or at some time. Pure: whoever asks brings the time.
+//! A controller's work queue: the keys to reconcile now or later. Reads no clock; the caller supplies the time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use skiff_api::Key;
 
-/// A set of keys, each at most once: a thousand wake-ups for a key are one pass. `T` is a point in
-/// time of whatever clock the loop lives by.
+/// A deduplicating queue of keys: many wake-ups for one key cause a single pass. `T` is the instant type of the loop's
+/// clock.
 #[derive(Clone, Debug)]
 pub struct Keys<T> {
     ready: BTreeSet<Key>,
@@ -22,18 +22,18 @@ impl<T> Default for Keys<T> {
 }
 
 impl<T: Copy + Ord> Keys<T> {
-    /// Keys to look at now.
+    /// Queues keys for immediate processing.
     pub fn add(&mut self, keys: impl IntoIterator<Item = Key>) {
         self.ready.extend(keys);
     }
 
-    /// A key to look at from `due` on, or earlier if that was asked for before.
+    /// Queues a key for processing at `due`. If it is already scheduled, the earlier time wins.
     pub fn add_at(&mut self, key: Key, due: T) {
         let at = self.later.entry(key).or_insert(due);
         *at = due.min(*at);
     }
 
-    /// Takes up to `most` of the keys whose time has come.
+    /// Removes and returns up to `most` keys that are due.
     pub fn take(&mut self, now: T, most: usize) -> Vec<Key> {
         let due: Vec<Key> = self
             .later
@@ -50,13 +50,13 @@ impl<T: Copy + Ord> Keys<T> {
             .collect()
     }
 
-    /// Whether a key is to be looked at as soon as possible.
+    /// Whether any key is queued for immediate processing.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 
-    /// When the next of the other keys is due.
+    /// When the earliest delayed key is due.
     #[must_use]
     pub fn next_due(&self) -> Option<T> {
         self.later.values().min().copied()

@@ -1,5 +1,5 @@
-//! One pass of one controller over some keys: what to propose, and what to look at again.
-//! Pure: the loop here and the simulator make the same passes.
+//! One pass of one controller over a batch of keys: computes the writes to propose and the keys to requeue. Does no
+//! I/O, so the server and the simulator share it.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -11,22 +11,22 @@ use skiff_engine::plan::Controller;
 use skiff_engine::{Outcome, Stamper, State, Write, quota};
 use skiff_store::WRITE_BYTES;
 
-/// How long a plan rests that was refused.
+/// Delay before a key is reconciled again after its writes were refused for quota or size.
 const REFUSED: Duration = Duration::from_secs(10);
 
-/// What a pass came to.
+/// The result of a pass.
 #[derive(Clone, Debug, Default)]
 pub struct Pass {
-    /// To be proposed together; the next pass over their keys comes after their outcome.
+    /// Writes to propose together. Their keys must not be reconciled again until the outcome is known.
     pub writes: Vec<Write>,
-    /// Keys to look at again, each after so long.
+    /// Keys to requeue, each with its delay.
     pub again: Vec<(Key, Duration)>,
-    /// Which key each write is for.
+    /// The key that produced each write, parallel to `writes`.
     planned: Vec<Key>,
 }
 
 impl Pass {
-    /// Plans keys on one snapshot.
+    /// Reconciles `keys` on one snapshot.
     #[must_use]
     pub fn plan(
         controller: &Controller,
@@ -47,7 +47,7 @@ impl Pass {
         pass
     }
 
-    /// Takes out all writes of the keys for which one write is `chosen`.
+    /// Removes and returns all writes of every key that has at least one `chosen` write.
     pub fn take_plans(&mut self, chosen: impl Fn(&Write) -> bool) -> BTreeMap<Key, Vec<Write>> {
         let keys = self
             .planned
@@ -69,8 +69,8 @@ impl Pass {
         taken
     }
 
-    /// Makes each plan pay its namespace's quotas. One that finds no room there, or in an entry of the log,
-    /// is replaced by an Event: it must not hold up the others.
+    /// Charges each key's writes to its namespace's quotas. Writes that exceed a quota, or do not fit in a log entry,
+    /// are replaced by an Event so that they do not block other keys.
     pub fn charge(&mut self, state: &State, stamper: &mut Stamper) {
         let has_quotas = state.list(Kind::ResourceQuota, None).next().is_some();
         let is_too_large = |write: &Write| write.size() > WRITE_BYTES;
@@ -88,7 +88,7 @@ impl Pass {
         }
     }
 
-    /// Lets a key rest. Returns the Event that says why.
+    /// Requeues `key` with a delay and returns the write for an Event that explains why.
     fn refuse(
         &mut self,
         state: &State,
@@ -110,7 +110,7 @@ impl Pass {
             .collect()
     }
 
-    /// The keys of writes that were refused or whose outcome is unknown: to be planned again.
+    /// The keys to requeue because a write of theirs was refused or has an unknown outcome.
     #[must_use]
     pub fn refused(self, outcomes: &[Outcome]) -> Vec<Key> {
         let refused =

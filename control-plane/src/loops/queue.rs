@@ -1,4 +1,4 @@
-//! [`Keys`] that a task can wait for, on tokio's clock.
+//! An async wrapper around [`Keys`] that uses tokio's clock.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::Keys;
 
-/// Keys, and the one task that waits for them.
+/// A work queue with a single consumer task.
 #[derive(Default)]
 pub(super) struct Queue {
     keys: Mutex<Keys<Instant>>,
@@ -17,7 +17,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Keys to look at now.
+    /// Queues keys for immediate processing.
     pub(super) fn add(&self, keys: Vec<Key>) {
         if keys.is_empty() {
             return;
@@ -26,13 +26,13 @@ impl Queue {
         self.changed.notify_one();
     }
 
-    /// A key to look at after `delay`, or earlier if that was asked for before.
+    /// Queues a key for processing after `delay`. If it is already scheduled, the earlier time wins.
     pub(super) fn add_in(&self, key: Key, delay: Duration) {
         self.lock().add_at(key, Instant::now() + delay);
         self.changed.notify_one();
     }
 
-    /// Waits until there is a key and takes up to `most`.
+    /// Waits until a key is due, then takes up to `most`.
     pub(super) async fn take(&self, most: usize) -> Vec<Key> {
         loop {
             let next = {

@@ -1,5 +1,6 @@
-//! Pods that a workload makes pass the admission webhooks, as those of clients do. Each set waits for its webhooks in
-//! a task of its own: one that hangs holds up no other set, least of all the webhook's own.
+//! Runs admission webhooks on the pods that workload controllers create, as for pods from clients. Each workload waits
+//! for its webhooks in its own task, so a hanging webhook blocks no other workload, in particular not the one that runs
+//! the webhook.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,22 +16,22 @@ use skiff_store::Store;
 use super::{RETRY, stamper, told};
 use crate::webhooks::Webhooks;
 
-/// Pods of one set that are under review at once.
+/// Maximum number of one workload's pods that are reviewed concurrently.
 const AT_ONCE: usize = 8;
-/// How long a set rests after a denial.
+/// Delay before a workload is reconciled again after a denial.
 const BACK_OFF: Duration = Duration::from_secs(2);
 
-/// The writes of one plan, which wait for webhooks.
+/// The context of one reconciliation whose writes are waiting for webhooks.
 pub(super) struct Pending {
     pub(super) store: Store,
     pub(super) webhooks: Arc<Webhooks>,
     pub(super) term: u64,
-    /// The snapshot that was planned on.
+    /// The snapshot that the reconciliation was based on.
     pub(super) state: State,
     pub(super) set: Key,
 }
 
-/// Whether a write creates a pod that a webhook wants to see.
+/// Whether `write` creates a pod that a webhook selects.
 pub(super) fn is_reviewed(webhooks: &Webhooks, state: &State, write: &Write) -> bool {
     let of = Kind::Pod.into();
     new_pod(write).is_some_and(|pod| {
@@ -40,19 +41,20 @@ pub(super) fn is_reviewed(webhooks: &Webhooks, state: &State, write: &Write) -> 
 }
 
 impl Pending {
-    /// Proposes the plan's writes with the pods as webhooks leave them; returns when the set may be planned again.
+    /// Proposes the writes, with the pods as mutated by the webhooks. Returns the workload's key once it may be
+    /// reconciled again.
     pub(super) async fn finish(self, writes: Vec<Write>) -> Key {
         let rest = self.carry_out(writes).await;
         tokio::time::sleep(rest).await;
         self.set
     }
 
-    /// Reviews and writes the pods a few at a time. Returns how long the set rests.
+    /// Reviews and writes the pods in small batches. Returns the delay before the next reconciliation.
     async fn carry_out(&self, writes: Vec<Write>) -> Duration {
         let (pods, others): (Vec<_>, Vec<_>) = writes
             .into_iter()
             .partition(|write| new_pod(write).is_some());
-        // A pod must not be there without the claims and the revision that were planned with it.
+        // Write claims and ControllerRevisions first: a pod must not exist without them.
         let is_basis = |write: &Write| {
             matches!(
                 write.key().kind,
@@ -65,7 +67,7 @@ impl Pending {
             return RETRY;
         }
         let pods: Vec<&Object> = pods.iter().filter_map(new_pod).collect();
-        // The first pod goes alone: if it is denied, the others would be as well.
+        // Review the first pod alone: if it is denied, the others would be too.
         let (first, later) = pods.split_at(pods.len().min(1));
         for (turn, some) in std::iter::once(first)
             .chain(later.chunks(AT_ONCE))
@@ -79,7 +81,8 @@ impl Pending {
                 return BACK_OFF;
             }
             if !self.propose(admitted).await || denial.is_some() {
-                // Status and events of the plan tell of more pods than there are; the next plan has the right ones.
+                // Skip the status and Event writes: they count pods that were not created. The next reconciliation
+                // writes correct ones.
                 return RETRY;
             }
         }
@@ -87,7 +90,8 @@ impl Pending {
         RETRY
     }
 
-    /// Proposes writes, unless the set or its namespace has changed since the plan. Returns whether it did.
+    /// Proposes `writes` unless the workload or its namespace has changed since the snapshot. Returns whether the
+    /// proposal succeeded.
     async fn propose(&self, writes: Vec<Write>) -> bool {
         let namespace = Key::cluster(Kind::Namespace, &self.set.namespace);
         let is_current = |key| self.store.state().get(key) == self.state.get(key);
@@ -99,7 +103,7 @@ impl Pending {
             && told(self.store.propose_in(self.term, writes).await).is_ok()
     }
 
-    /// The writes of the pods that are admitted, and the last denial.
+    /// Returns the writes for the admitted pods, and the message of the last denial.
     async fn admit_all(&self, pods: &[&Object]) -> (Vec<Write>, Option<String>) {
         let (mut admitted, mut denial) = (Vec::new(), None);
         let reviews: Vec<_> = pods.iter().map(|pod| self.admit(pod)).collect();
@@ -128,22 +132,22 @@ impl Pending {
             custom: None,
         };
         let pod = admit::create(Kind::Pod, &self.set.namespace, value, &request)?;
-        // The set would make such pods without end.
+        // The controller would not recognize this pod and would create new ones forever.
         if !state
             .get(&self.set)
             .is_some_and(|set| plan::is_claimed_by(set, &pod))
         {
-            let why = "a webhook removed the labels or the owner by which its controller finds it";
+            let why = "a webhook removed the labels or the owner reference by which the pod's controller identifies it";
             return Err(Status::forbidden(Kind::Pod, &pod.key().name, why));
         }
         review.validate(&Value::Null, &pod.to_value()).await?;
-        // What webhooks have added counts, too.
+        // Check the quota again, including any resources that webhooks added.
         quota::charge(state, &self.set.namespace, vec![Write::create(pod.clone())])?;
         Ok(pod)
     }
 }
 
-/// The writer that webhooks are told of. Policies know Kubernetes' controllers by these names.
+/// The user name that webhooks see for this pod. Policies identify Kubernetes' controllers by these names.
 fn user(pod: &Object) -> &'static str {
     match pod
         .meta()
@@ -184,7 +188,8 @@ fn attempt<'a>(of: &'a Resource, pod: &'a Object) -> Attempt<'a> {
     }
 }
 
-/// A message that is the same for each pod of a set, so that its condition is written once.
+/// Replaces the pod's generated name in `message` with its prefix. The message is then the same for all pods of a
+/// workload, so the condition is written only once.
 fn without_name(message: &str, pod: &Object) -> String {
     match json::text(&pod.to_value(), "/metadata/generateName") {
         "" => message.to_owned(),

@@ -1,5 +1,5 @@
-//! The scheduler's loop: it keeps the columnar view of the cluster up to date by the watch, and
-//! places whole batches of waiting pods in one command.
+//! The scheduler loop: keeps a columnar view of the cluster up to date through watches, and binds whole batches of
+//! pending pods in one command.
 
 use futures_util::future::select_all;
 use skiff_engine::schedule::{Cluster, KINDS};
@@ -9,10 +9,11 @@ use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use super::{RETRY, propose, stamper};
 
-/// Pods placed by one command: some MB of log at most, and other writes get their turn between.
+/// Maximum number of pods bound by one command. This keeps a log entry to a few MB and lets other writes through
+/// between batches.
 const BATCH: usize = 1024;
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(super) async fn run(store: Store, hub: WatchHub) {
     loop {
         if let Some(scheduler) = Scheduler::begin(&hub, &store.state()) {
@@ -25,13 +26,13 @@ pub(super) async fn run(store: Store, hub: WatchHub) {
 /// The scheduler's view of the cluster, and the watches that keep it up to date.
 #[derive(Debug)]
 pub struct Scheduler {
-    /// To be read anew if the fate of its writes is unknown.
+    /// The view. It must be rebuilt if the outcome of the scheduler's writes is unknown.
     pub cluster: Cluster,
     watches: Vec<Watch>,
 }
 
 impl Scheduler {
-    /// Begins at a state; `None` if the hub has forgotten the changes since.
+    /// Builds the view from `state`; `None` if the hub no longer has the changes since that revision.
     #[must_use]
     pub fn begin(hub: &WatchHub, state: &State) -> Option<Self> {
         let watch = |kind| hub.watch(Interest::Kind(kind), state.revision()).ok();
@@ -41,7 +42,7 @@ impl Scheduler {
         })
     }
 
-    /// Takes in the changes that have come.
+    /// Applies all queued changes to the view.
     pub fn catch_up(&mut self) {
         for watch in &mut self.watches {
             while let Some(change) = watch.try_next() {
@@ -50,19 +51,19 @@ impl Scheduler {
         }
     }
 
-    /// Whether no change was missed.
+    /// Whether all watches are still live, so that no change was missed.
     #[must_use]
     pub fn is_live(&self) -> bool {
         self.watches.iter().all(Watch::is_live)
     }
 
-    /// Places a batch of the pods that wait; the writes may be none. `None` if no pod is worth a try.
+    /// Schedules a batch of pending pods and returns the writes, which may be empty. `None` if no pod needs an attempt.
     pub fn place(&mut self, state: &State, stamper: &mut Stamper) -> Option<Vec<Write>> {
         let decisions = self.cluster.schedule(state, BATCH, stamper)?;
         Some(decisions.writes(state, stamper))
     }
 
-    /// Returns when the view can no longer be trusted and has to be read anew.
+    /// Schedules pods until the view becomes unreliable and must be rebuilt.
     async fn run(mut self, store: &Store) {
         while self.is_live() {
             let writes = self.place(&store.state(), &mut stamper());

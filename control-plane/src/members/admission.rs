@@ -1,5 +1,5 @@
-//! Decides whether a server may join, and under which id. Pure: the list and the raft group as the
-//! leader sees them go in, an admission or a refusal in words comes out.
+//! Decides whether a server may join, and with which id. Pure: takes the leader's member list and Raft status, and
+//! returns an admission or an error message.
 
 use serde::{Deserialize, Serialize};
 use skiff_store::raft::RaftStatus;
@@ -7,41 +7,41 @@ use skiff_store::raft::RaftStatus;
 use super::format::{self, Formats};
 use super::{List, Member, Members, Role, is_active, role};
 
-/// Servers of one cluster: each of them costs every write a message, and more than two losses at
-/// once are survived by seven already.
+/// Maximum number of servers. Each adds a message to every write, and seven already tolerate three simultaneous
+/// failures.
 pub const MEMBERS_MAX: usize = 9;
-/// Longest `HOST:PORT`: a DNS name and a port.
+/// Maximum length of `HOST:PORT`: a DNS name plus a port.
 const ADDRESS_MAX: usize = 260;
 
-/// What a joining server says about itself.
+/// The join request of a server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Applicant {
-    /// The name that it wants.
+    /// The requested server name.
     pub name: String,
-    /// `HOST:PORT` at which the others reach it.
+    /// `HOST:PORT` at which other servers reach it.
     pub address: String,
-    /// What it understands; the first version's if it says nothing.
+    /// The formats that it supports. Defaults to those of the first version.
     #[serde(default)]
     pub formats: Formats,
 }
 
-/// A server that may join.
+/// The result of admitting a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admission {
     /// The new member.
     pub member: Member,
-    /// The list with the new member and without those that it replaces.
+    /// The new member list: with the new member, without the members that it replaces.
     pub members: Members,
-    /// Members of the raft group that it replaces: earlier attempts that never got a vote.
+    /// Raft members to remove: learners left by this server's earlier join attempts.
     pub replaced: Vec<u64>,
 }
 
-/// Admits a server. One of the same name that never got a vote is an earlier attempt of the same
-/// server, which begins again with an empty data directory.
+/// Admits a server. A learner with the same name or address is treated as an earlier attempt of the same server, which
+/// is retrying with an empty data directory.
 ///
 /// # Errors
-/// Why not and what to do, in words.
+/// A message with the cause and the remedy.
 pub fn admit(list: &List, status: &RaftStatus, applicant: &Applicant) -> Result<Admission, String> {
     check_address(&applicant.address)?;
     format::check(&list.members, applicant.formats)?;
@@ -59,8 +59,7 @@ pub fn admit(list: &List, status: &RaftStatus, applicant: &Applicant) -> Result<
     }
     if members.len() >= MEMBERS_MAX {
         return Err(format!(
-            "the cluster has {MEMBERS_MAX} servers, more are not served; remove one with \
-             `skiff cluster remove`"
+            "the cluster already has the maximum of {MEMBERS_MAX} servers; remove one with `skiff cluster remove`"
         ));
     }
     let member = Member {
@@ -77,7 +76,7 @@ pub fn admit(list: &List, status: &RaftStatus, applicant: &Applicant) -> Result<
     })
 }
 
-/// Whether the applicant may take the place of a member with its name or address.
+/// Checks whether the joining server may replace a member that has the same name or address.
 fn check_claim(
     member: &Member,
     role: Role,
@@ -93,23 +92,23 @@ fn check_claim(
     };
     match (role, alive) {
         (Role::Leader | Role::Voter, true) => Err(format!(
-            "{what}, which is alive; give this one another with --name and --advertise"
+            "{what}, which is running; choose a different --name and --advertise for this server"
         )),
         (Role::Leader | Role::Voter, false) => Err(format!(
-            "{what}, which has a vote and is silent; start it again with its data directory, or \
-             remove it first: skiff cluster remove {name}"
+            "{what}, which is a voter and is unreachable; restart it with its data directory, or remove \
+                 it first: skiff cluster remove {name}"
         )),
         (Role::Learner, true) if *address != applicant.address => Err(format!(
-            "{what}, which is joining; give this one another name with --name"
+            "{what}, which is joining; choose a different --name for this server"
         )),
         (Role::Learner, _) => Ok(()),
     }
 }
 
-/// Checks a `HOST:PORT`.
+/// Validates a `HOST:PORT`.
 ///
 /// # Errors
-/// What is wrong with it, in words.
+/// A message that states the expected form.
 pub fn check_address(address: &str) -> Result<(), String> {
     let host_and_port = address.rsplit_once(':').filter(|(host, port)| {
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
@@ -126,7 +125,7 @@ pub fn check_address(address: &str) -> Result<(), String> {
         Ok(())
     } else {
         Err(format!(
-            "{address:?} is no address at which others reach a server; write HOST:PORT"
+            "{address:?} is not a valid server address; expected HOST:PORT"
         ))
     }
 }
@@ -173,7 +172,7 @@ mod tests {
                 "a voter's name",
                 "b",
                 "10.0.0.9:6443",
-                Err("the name \"b\" belongs to the server at 10.0.0.2:6443, which is alive"),
+                Err("the name \"b\" belongs to the server at 10.0.0.2:6443, which is running"),
             ),
             (
                 "a lost voter's name",
@@ -187,7 +186,7 @@ mod tests {
                 "10.0.0.1:6443",
                 Err("the address 10.0.0.1:6443 belongs to the server \"a\""),
             ),
-            ("no address", "e", "10.0.0.5", Err("write HOST:PORT")),
+            ("no address", "e", "10.0.0.5", Err("expected HOST:PORT")),
         ];
         let (list, status) = cluster();
         for (name, wanted, address, expected) in cases {

@@ -1,9 +1,9 @@
-//! Decides what keeps the list and the raft group in agreement, and when a learner gets its vote.
-//! Pure: the leader's loop looks again and again, and time is an argument.
+//! Decides how to keep the member list and the Raft group consistent, and when to promote a learner. Pure: the leader
+//! calls it periodically and passes the time.
 //!
-//! An entry without a member of the group is what a crash left of a join that was never answered,
-//! or of a removal: it goes. A silent learner without an entry is the same the other way round. A
-//! voter without an entry announces itself; nobody loses a vote because an entry is missing.
+//! A list entry without a Raft member is left over from an interrupted join or removal, and is dropped. An unreachable
+//! learner without a list entry is removed for the same reason. A voter without an entry is never removed; it announces
+//! itself again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,26 +12,25 @@ use skiff_store::raft::{FollowerStatus, RaftStatus};
 
 use super::{Members, Role, role};
 
-/// A learner that lacks no more entries than this follows the leader: about what is under way at
-/// any moment under load.
+/// A learner at most this many entries behind counts as caught up. That is roughly the number in flight under load.
 const LAG_MAX: u64 = 1000;
-/// How long a learner has to keep up before it gets a vote.
+/// How long a learner must stay caught up before it is promoted.
 const STEADY: Duration = Duration::from_secs(1);
-/// How long list and group must disagree before something is cleaned up.
+/// How long the list and the group must disagree before a leftover is cleaned up.
 const STALE: Duration = Duration::from_secs(10);
 
-/// What is to be done.
+/// A membership change to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The learner has caught up.
+    /// Promote a learner that has caught up.
     Promote(u64),
-    /// Nobody in the group has this entry.
+    /// Drop a list entry whose server is not in the Raft group.
     DropEntry(u64),
-    /// Nobody speaks for this learner.
+    /// Remove an unreachable learner that has no list entry: left over from an interrupted join.
     RemoveLearner(u64),
 }
 
-/// For how long something has been so. Forgotten with the leadership.
+/// When each condition was first observed. Reset when leadership is lost.
 #[derive(Clone, Debug, Default)]
 pub struct Sightings(BTreeMap<(Sight, u64), Duration>);
 
@@ -42,13 +41,13 @@ enum Sight {
     LearnerOnly,
 }
 
-/// How many entries of the log a member lacks.
+/// How many log entries a follower is behind the leader.
 #[must_use]
 pub fn lag(status: &RaftStatus, follower: &FollowerStatus) -> u64 {
     status.last_index.saturating_sub(follower.matched)
 }
 
-/// Whether a member has everything but the latest.
+/// Whether a follower is reachable and at most `LAG_MAX` entries behind.
 #[must_use]
 pub fn is_caught_up(status: &RaftStatus, follower: &FollowerStatus) -> bool {
     follower.active
@@ -57,8 +56,8 @@ pub fn is_caught_up(status: &RaftStatus, follower: &FollowerStatus) -> bool {
         && lag(status, follower) <= LAG_MAX
 }
 
-/// The next thing to do at `now`, on any clock that only goes forward. One at a time: each changes
-/// what the next look sees.
+/// Returns the next change to perform at `now`, which is a time on any monotonic clock. Returns only one, because each
+/// change affects the next decision.
 #[must_use]
 pub fn plan(
     members: &Members,
@@ -78,7 +77,7 @@ pub fn plan(
         (now.saturating_sub(since) >= wait).then_some(step)
     });
     let first = due.next();
-    // The rest is only looked at, so that its time begins now.
+    // Consume the rest of the iterator, so that the other conditions get their start time recorded.
     due.for_each(drop);
     first
 }

@@ -1,5 +1,5 @@
-//! What a server knows about itself before it has opened anything: `member.json` in its data
-//! directory. With it a restart finds its peers before it has replayed its log.
+//! The file `member.json` in the data directory: this server's id and the last known member list. It lets a restarting
+//! server find its peers before it has replayed its log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,58 +9,58 @@ use skiff_store::private::{FileError, sync_dir, write_secret};
 
 use super::{Member, Members};
 
-/// The name of the file.
+/// File name of the member record.
 const FILE: &str = "member.json";
-/// The id of the server that founds a cluster.
+/// Member id of the server that creates a cluster.
 const FOUNDER: u64 = 1;
 
-/// The content of the file.
+/// The content of `member.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Record {
-    /// This server's id in the raft group.
+    /// This server's id in the Raft group.
     pub id: u64,
-    /// Its name.
+    /// This server's name.
     pub name: String,
-    /// The voters with which the raft group began; a log from its beginning starts with them.
+    /// The initial voters of the Raft group, needed to replay a log from its start.
     pub founders: Vec<u64>,
-    /// The revision of the list of servers below.
+    /// Revision of `members`.
     pub revision: u64,
-    /// The servers.
+    /// The last known member list.
     pub members: Vec<Member>,
 }
 
-/// Why the file cannot be used.
+/// Why `member.json` cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
-    /// It cannot be read.
-    #[error("read {path}")]
+    /// The file cannot be read.
+    #[error("cannot read {path}")]
     Read {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// It says nothing that can be understood.
+    /// The file cannot be parsed.
     #[error(
         "{path} is damaged; move this server's data directory away and let it join again as a new \
          server"
     )]
     Damaged {
-        /// The file.
+        /// Path of the file.
         path: PathBuf,
-        /// What is wrong.
+        /// The parse error.
         #[source]
         source: serde_json::Error,
     },
-    /// It cannot be written.
-    #[error("write down who this server is")]
+    /// The file cannot be written.
+    #[error("cannot write member.json")]
     Write(#[from] FileError),
 }
 
 impl Record {
-    /// The server that founds a cluster.
+    /// The record of a server that creates a new cluster.
     #[must_use]
     pub fn founder(name: &str) -> Self {
         Self {
@@ -72,10 +72,10 @@ impl Record {
         }
     }
 
-    /// Reads the file of a data directory; `None` if there is none.
+    /// Reads the record from a data directory; `None` if there is none.
     ///
     /// # Errors
-    /// [`RecordError`]; a server that does not know its id must not start.
+    /// [`RecordError`]. A server that does not know its id must not start.
     pub fn load(dir: &Path) -> Result<Option<Self>, RecordError> {
         let path = dir.join(FILE);
         let bytes = match std::fs::read(&path) {
@@ -88,18 +88,18 @@ impl Record {
             .map_err(|source| RecordError::Damaged { path, source })
     }
 
-    /// Writes the file; it is durable when this returns, or the old one is still there.
+    /// Writes the record atomically and durably. After a failure the old file is intact.
     ///
     /// # Errors
     /// [`RecordError::Write`].
     pub fn save(&self, dir: &Path) -> Result<(), RecordError> {
-        // A struct of plain texts and numbers always serialises.
+        // The struct holds only strings and numbers, so serialization cannot fail.
         let bytes = serde_json::to_vec_pretty(self).unwrap_or_default();
         write_secret(&dir.join(FILE), &bytes)?;
         Ok(sync_dir(dir)?)
     }
 
-    /// The servers by their ids.
+    /// The servers, keyed by id.
     #[must_use]
     pub fn members(&self) -> Members {
         let members = self.members.iter();

@@ -1,21 +1,19 @@
-//! Decides whether a server may be removed: what would cost the cluster its quorum is refused.
-//! Pure.
+//! Decides whether a server may be removed. A removal that would lose the quorum is rejected. Pure.
 
 use skiff_store::raft::RaftStatus;
 
 use super::{Members, Role, is_active, role};
 
-/// How many of so many voters must be alive.
+/// The quorum for a given number of voters.
 #[must_use]
 pub fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Whether a server may be removed. `force` lets pass what costs the quorum, but nothing removes
-/// the last voter.
+/// Checks whether a server may be removed. `force` allows losing the quorum, but never removing the last voter.
 ///
 /// # Errors
-/// Why not and how to proceed, in words.
+/// A message with the cause and the remedy.
 pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Result<(), String> {
     let name = |id: u64| match members.get(&id) {
         Some(member) => member.name.clone(),
@@ -29,8 +27,7 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
     let others: Vec<u64> = others.collect();
     if others.is_empty() {
         return Err(format!(
-            "{} is the last server with a vote: without it there is no cluster; add another first \
-             with `skiff cluster add`",
+            "{} is the last voter and cannot be removed; add another server first with `skiff cluster add`",
             name(id)
         ));
     }
@@ -42,8 +39,8 @@ pub fn check(members: &Members, status: &RaftStatus, id: u64, force: bool) -> Re
         return Ok(());
     }
     Err(format!(
-        "without {} only {alive} of {} servers with a vote would be alive and {needed} must be, so \
-         no write would be accepted; start {} again or remove it first, or use --force",
+        "without {}, only {alive} of {} voters would be up and the quorum is {needed}, so all writes \
+             would fail; first restart or remove {}, or use --force",
         name(id),
         others.len(),
         silent.join(", "),
@@ -71,7 +68,7 @@ mod tests {
                 &[],
                 &[3],
                 2,
-                Some("without b only 1 of 2 servers"),
+                Some("without b, only 1 of 2 voters"),
             ),
             (
                 "the leader while one of three is dead",
@@ -79,7 +76,7 @@ mod tests {
                 &[],
                 &[3],
                 1,
-                Some("start c again"),
+                Some("restart or remove c"),
             ),
             ("one of two", &[1, 2], &[], &[], 2, None),
             ("the dead one of two", &[1, 2], &[], &[2], 2, None),
@@ -100,7 +97,7 @@ mod tests {
                 &[],
                 &[3, 4],
                 2,
-                Some("without b only 1 of 3 servers with a vote would be alive and 2 must be"),
+                Some("without b, only 1 of 3 voters would be up and the quorum is 2"),
             ),
         ];
         let all = members(1..=5);

@@ -1,6 +1,5 @@
-//! The servers as this one knows them, for whoever dials them: from its own file first, and then
-//! from the state as it changes. An older list never takes the place of a newer one: a replay goes
-//! through all that ever were.
+//! This server's current view of the member list, used for connecting to peers. It starts from `member.json` and then
+//! follows the state. An older list never replaces a newer one, because a log replay passes through every past list.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,7 +12,7 @@ use tokio::sync::watch;
 use super::record::Record;
 use super::{List, Members, key};
 
-/// The list and its revision. Cheap to clone.
+/// The member list and its revision. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Roster(Arc<Inner>);
 
@@ -24,7 +23,7 @@ struct Inner {
 }
 
 impl Roster {
-    /// What the file says.
+    /// Starts with the list from the member record.
     #[must_use]
     pub fn new(record: &Record) -> Self {
         Self(Arc::new(Inner {
@@ -33,7 +32,7 @@ impl Roster {
         }))
     }
 
-    /// Takes notice of what the store applied.
+    /// Updates the list if the store has changed it or restored a snapshot.
     pub fn take(&self, state: &State, news: News<'_>) {
         let list = key();
         let concerned = match news {
@@ -45,7 +44,7 @@ impl Roster {
         }
     }
 
-    /// Takes over the list of a state if it is newer.
+    /// Adopts the state's member list if it is newer.
     pub fn observe(&self, state: &State) {
         let found = state.get(&key()).map(skiff_api::Object::revision);
         let Some(Revision(found)) = found else { return };
@@ -61,19 +60,19 @@ impl Roster {
         });
     }
 
-    /// The revision of the list; 0 if it was never in a state.
+    /// Revision of the list; 0 if it has never been stored in the state.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.0.revision.load(Ordering::Acquire)
     }
 
-    /// The servers.
+    /// The current member list.
     #[must_use]
     pub fn members(&self) -> Arc<Members> {
         self.0.members.borrow().clone()
     }
 
-    /// Follows the servers.
+    /// Subscribes to changes of the member list.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<Members>> {
         self.0.members.subscribe()

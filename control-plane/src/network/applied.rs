@@ -1,11 +1,10 @@
-//! How far the consumers of endpoints have come: the packet rules of nodes, which say so in their
-//! heartbeats, and the gateways in servers. Whoever ends a pod asks before whether anybody may still
-//! send to it.
+//! Tracks which revision of the endpoints each consumer has applied. Consumers are the nodes' nftables rules, reported
+//! in heartbeats, and the gateways in servers. Before stopping a pod, an agent checks here whether anything may still
+//! route traffic to it.
 //!
-//! `GET /skiff/v1/network/applied?revision=R&timeoutMillis=T` answers
-//! `{"revision":R,"waitingFor":["n1","server s2"]}` as soon as nobody is left to wait for, or after
-//! `T` (2000 unless said otherwise, at most 10000) with those who are. A consumer that is not heard
-//! of is not waited for: a node for three seconds, a server that cannot be reached.
+//! `GET /skiff/v1/network/applied?revision=R&timeoutMillis=T` responds with `{"revision":R,"waitingFor":["n1","server
+//! s2"]}`. It does so as soon as all consumers have caught up, or after `T` ms (default 2000, at most 10000) with those
+//! that have not. It does not wait for a node without a recent heartbeat or for an unreachable server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,19 +28,19 @@ use crate::members;
 use crate::nodes::Nodes;
 use crate::peers::Peers;
 
-/// Where a server tells of its own gateway.
+/// The path at which a server reports the progress of its own gateway.
 pub(super) const GATEWAY: &str = "/skiff/v1/network/gateway";
 
-/// How long an answer is waited for if the question does not say.
+/// Default for `timeoutMillis`.
 const WAIT_DEFAULT: Duration = Duration::from_secs(2);
-/// Nobody who ends a pod has more time than this.
+/// Upper limit for `timeoutMillis`. No caller that is stopping a pod can wait longer.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// A node that falls silent is no longer waited for; this is how soon that is noticed.
+/// Polling interval for noticing that a lagging node has become unreachable and need not be waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// A longer answer of another server is not one.
+/// Maximum size of another server's response.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// Who has put what into effect, as this server knows it. Cheap to clone.
+/// This server's view of which consumer has applied which revision. Cheap to clone.
 #[derive(Clone)]
 pub struct Applied(Arc<Inner>);
 
@@ -49,11 +48,11 @@ struct Inner {
     store: Store,
     nodes: Nodes,
     peers: Peers,
-    /// How far the gateway in this process is; 0 while there is none.
+    /// The revision that the gateway in this process has applied; 0 while there is no gateway.
     gateway: watch::Sender<Revision>,
 }
 
-/// What is waited for.
+/// The parameters of a request: the revision to wait for, and for how long.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     revision: Revision,
@@ -73,16 +72,19 @@ impl Wanted {
         let number = |name: &str| match query.get(name) {
             None => Ok(None),
             Some(text) => text.parse().map(Some).map_err(|_| {
-                let message = format!("{name}={text} is not a whole number");
+                let message = format!("{name}={text} is not a non-negative integer");
                 refuse(Reason::BadRequest, message)
             }),
         };
         let Some(revision) = number("revision")? else {
-            return Err(refuse(Reason::BadRequest, "a revision is required"));
+            return Err(refuse(
+                Reason::BadRequest,
+                "the revision parameter is required",
+            ));
         };
         let timeout = number("timeoutMillis")?.map_or(WAIT_DEFAULT, Duration::from_millis);
         if timeout > WAIT_MAX {
-            let message = format!("timeoutMillis may be {} at most", WAIT_MAX.as_millis());
+            let message = format!("timeoutMillis must be at most {}", WAIT_MAX.as_millis());
             return Err(refuse(Reason::BadRequest, message));
         }
         Ok(Self {
@@ -102,7 +104,7 @@ impl Applied {
         }))
     }
 
-    /// Where the gateway in this process says up to which revision it follows the endpoints.
+    /// The channel on which the gateway in this process reports the endpoint revision that it has applied.
     #[must_use]
     pub fn gateway(&self) -> watch::Sender<Revision> {
         self.0.gateway.clone()
@@ -125,7 +127,7 @@ impl Applied {
         answer(wanted.revision, own.into_iter().collect())
     }
 
-    /// The nodes that are still behind when the time is up.
+    /// Waits for all nodes to apply `revision`. Returns those that still lag at the deadline `until`.
     async fn nodes(&self, revision: Revision, until: Instant) -> Vec<String> {
         let mut news = self.0.nodes.applied_news();
         loop {
@@ -136,7 +138,7 @@ impl Applied {
                 return lagging;
             }
             let look = until.min(now + LOOK_AGAIN);
-            // Whether there was news or not, they are looked at again.
+            // Check again after either a change or the timeout.
             drop(timeout_at(look, news.changed()).await);
         }
     }
@@ -156,8 +158,8 @@ impl Applied {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Asks another server for its gateway. A server that cannot be reached has no gateway that
-    /// could be waited for; of one that does not answer nothing is known.
+    /// Waits for another server's gateway and returns its name if it lags. An unreachable server has no gateway to wait
+    /// for; one that times out counts as lagging.
     async fn ask(&self, member: u64, revision: Revision, until: Instant) -> Option<String> {
         let request = question(revision, until)?;
         let exchange = async {
@@ -207,8 +209,14 @@ mod tests {
         let cases = [
             (Some("revision=7"), Ok((7, 2000))),
             (Some("revision=7&timeoutMillis=10000"), Ok((7, 10_000))),
-            (Some("revision=7&timeoutMillis=10001"), Err("at most")),
-            (Some("revision=-1"), Err("not a whole number")),
+            (
+                Some("revision=7&timeoutMillis=10001"),
+                Err("not a non-negative integer"),
+            ),
+            (
+                Some("revision=-1"),
+                Err("the revision parameter is required"),
+            ),
             (None, Err("a revision is required")),
         ];
         for (query, expected) in cases {

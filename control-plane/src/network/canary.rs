@@ -1,6 +1,6 @@
-//! What gateways count of canaries that judge themselves, on the leader.
+//! The leader's statistics for automatically evaluated canaries, as reported by the gateways.
 //!
-//! All of it is kept in memory: a leader that loses it, or a new one, begins the step anew.
+//! They are kept only in memory, so after a restart or a leader change the canary's current step starts over.
 
 mod windows;
 
@@ -15,21 +15,22 @@ use skiff_engine::plan::{self, Memory};
 
 use self::windows::Windows;
 
-/// The steps of all canaries that are being judged. Cheap to clone.
+/// Statistics for the current step of every canary under evaluation. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Canaries(Arc<Mutex<Windows>>);
 
 /// A canary that gateways report on.
 #[derive(Clone, Debug)]
 pub(crate) struct Trial {
-    /// Its Ingress, as it is now.
+    /// The current version of the canary's Ingress.
     pub(crate) ingress: Object,
-    /// What was counted of the step that it is at.
+    /// The statistics of its current step.
     pub(crate) memory: Memory,
 }
 
 impl Canaries {
-    /// Takes what an instance of a gateway has observed; returns how much of it is being judged.
+    /// Records the observations of one gateway instance. Returns how many of the reported canaries are under
+    /// evaluation.
     pub(super) fn take(
         &self,
         (host, name): &(Host, String),
@@ -45,7 +46,7 @@ impl Canaries {
         let mut windows = self.lock();
         let mut judged = 0;
         for observed in canaries {
-            // What is not judged takes no memory.
+            // Store nothing for canaries that are not under evaluation.
             if let Some((ingress, _)) = find(state, &key_of(&observed), &observed.uid) {
                 windows.take((&gateway, instance), ingress.key(), observed, now);
                 judged += 1;
@@ -54,12 +55,12 @@ impl Canaries {
         judged
     }
 
-    /// Forgets everything: who begins to lead knows nothing of what was counted before.
+    /// Clears all statistics. A new leader must not use counts from before its term.
     pub(crate) fn forget(&self) {
         *self.lock() = Windows::default();
     }
 
-    /// The canaries that are reported on and to be judged, each with what is known of its step.
+    /// The canaries under evaluation that gateways report on, each with the statistics of its current step.
     pub(crate) fn trials(&self, state: &State, now: Instant) -> Vec<Trial> {
         let mut windows = self.lock();
         windows.drop_silent(now);
@@ -78,7 +79,7 @@ impl Canaries {
         trials
     }
 
-    /// It was said that this canary waits for something.
+    /// Notes that the Event saying why this canary is waiting has been recorded.
     pub(crate) fn told(&self, ingress: &Uid) {
         self.lock().told(ingress.as_str());
     }
@@ -92,7 +93,7 @@ fn key_of(observed: &Observed) -> Key {
     Key::new(Kind::Ingress, &observed.namespace, &observed.name)
 }
 
-/// The Ingress of a canary that is to be judged, if it is still that one.
+/// The Ingress and its automatic canary settings, if it still has this uid and is evaluated automatically.
 fn find<'a>(state: &'a State, key: &Key, uid: &str) -> Option<(&'a Object, Auto)> {
     let ingress = state.get(key)?;
     if ingress.meta().uid.as_str() != uid {

@@ -1,9 +1,9 @@
-//! The gateways that the leader hears of, and what each told last. Kept in memory: a gateway tells
-//! again within seconds.
+//! The leader's registry of gateways and their latest reports. It is kept only in memory, because gateways report again
+//! within seconds.
 //!
-//! `POST /skiff/v1/network/gateways` takes a [`Report`] of an administrator (a server's gateway is
-//! one) or of a node whose gateway an administrator has approved. It answers with how many of its
-//! canaries are being judged. `GET` answers with [`Heard`]; only the leader knows it.
+//! `POST /skiff/v1/network/gateways` accepts a [`Report`] from an administrator (which includes a server's gateway) or
+//! from a node whose gateway an administrator has approved. The response says how many of its canaries are under
+//! evaluation. `GET` returns [`Heard`], which only the leader knows.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -29,24 +29,24 @@ use crate::auth::Identity;
 use crate::http::reply::{self, Refused, refuse};
 use crate::members;
 
-/// A gateway that says nothing for so long is gone: some of its reports.
+/// A gateway counts as gone after this long without a report: several report intervals.
 const SILENT: Duration = Duration::from_secs(10);
 
-/// How often it is looked whether gateways were told something.
+/// Polling interval while waiting for gateways to receive ACME challenges.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// All that the leader hears of, and what it tells in return. Cheap to clone.
+/// The gateways' latest reports, and the instructions that the leader returns to them. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Gateways(Arc<Mutex<Board>>);
 
 #[derive(Debug, Default)]
 struct Board {
     heard: BTreeMap<(Host, String), Last>,
-    /// What every gateway is told with the answer to its report.
+    /// The ACME challenges sent to every gateway in the response to its report.
     challenges: Vec<Challenge>,
-    /// What every gateway does for autoscalers.
+    /// The Services whose traffic gateways must count or hold for autoscalers.
     duties: Option<Duties>,
-    /// Told when a gateway holds a request.
+    /// Notified when a gateway reports that it is holding a request.
     held: Arc<Notify>,
 }
 
@@ -55,11 +55,11 @@ struct Last {
     gateway: Gateway,
     traffic: Traffics,
     at: Instant,
-    /// How often it was heard.
+    /// Number of reports received from this gateway.
     reports: u64,
 }
 
-/// Challenges that gateways can answer, until this is dropped.
+/// Guard that keeps ACME challenges published to the gateways until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Posted(Gateways);
 
@@ -69,7 +69,7 @@ impl Drop for Posted {
     }
 }
 
-/// The route. Each request brings its [`Identity`] as an extension.
+/// The router for the `gateways` endpoint. Each request carries its [`Identity`] as an extension.
 pub(crate) fn router(store: Store, gateways: Gateways, canaries: Canaries) -> Router {
     Router::new()
         .route(PATH, get(list).post(report))
@@ -85,9 +85,13 @@ async fn report(
 ) -> Response {
     let take = || {
         let (state, now) = (store.state(), Instant::now());
-        let report: Report = serde_json::from_slice(&body)
-            .map_err(|err| refuse(Reason::BadRequest, format!("the body is no report: {err}")))?;
-        // A node speaks for its own gateway, whatever the report says.
+        let report: Report = serde_json::from_slice(&body).map_err(|err| {
+            refuse(
+                Reason::BadRequest,
+                format!("the request body is not a valid gateway report: {err}"),
+            )
+        })?;
+        // A node can only report for its own gateway, so ignore the name in its report.
         let mut gateway = report.gateway;
         let host = match who.as_ref().and_then(|Extension(who)| who.node()) {
             Some(node) => {
@@ -110,7 +114,7 @@ async fn list(Shared((store, gateways, _)): Shared<Parts>) -> Response {
 }
 
 impl Gateways {
-    /// Those that are heard of, by host and name.
+    /// The gateways that have reported recently, sorted by host and name.
     pub(crate) fn known(&self, state: &State, now: Instant) -> Vec<Known> {
         let mut board = self.lock();
         let all = &mut board.heard;
@@ -127,7 +131,7 @@ impl Gateways {
         known.collect()
     }
 
-    /// Where clients reach them.
+    /// The addresses and ports at which clients reach the active gateways.
     pub(crate) fn reached(&self, state: &State, now: Instant) -> Reached {
         let mut reached = Reached::new();
         for known in self.known(state, now) {
@@ -140,7 +144,7 @@ impl Gateways {
         reached
     }
 
-    /// Takes what a gateway tells; returns what it is told.
+    /// Records a gateway's report and returns the response for it.
     fn hear(
         &self,
         named: (Host, String),
@@ -173,12 +177,12 @@ impl Gateways {
         }
     }
 
-    /// Sets what gateways do for autoscalers from their next report on.
+    /// Sets the gateways' autoscaling duties. Each gateway receives them with its next report.
     pub(crate) fn assign(&self, duties: Duties) {
         self.lock().duties = Some(duties);
     }
 
-    /// The traffic of all gateways together.
+    /// The sum of the traffic that all active gateways reported.
     pub(crate) fn traffic(&self) -> Traffics {
         let (board, mut sum) = (self.lock(), Traffics::default());
         let heard = board
@@ -191,13 +195,14 @@ impl Gateways {
         sum
     }
 
-    /// Returns when a gateway has reported a held request.
+    /// Waits until a gateway reports a held request.
     pub(crate) async fn held(&self) {
         let held = Arc::clone(&self.lock().held);
         held.notified().await;
     }
 
-    /// Has every gateway answer these challenges; returns when they all can. For one caller at a time.
+    /// Publishes ACME challenges and waits until all gateways have received them. Only one caller at a time may use
+    /// this.
     pub(crate) async fn post(&self, challenges: Vec<Challenge>) -> Posted {
         let count = |board: &Board| -> BTreeMap<_, _> {
             let all = board.heard.iter();
@@ -210,8 +215,8 @@ impl Gateways {
             board.challenges = challenges;
             count(&board)
         };
-        // Its next report brings them to a gateway; the one after that shows that they have arrived.
-        // A gateway that falls silent is waited for no longer than others take it for one.
+        // A gateway receives the challenges in the response to its next report, and the report after that confirms it.
+        // Stop waiting for a gateway after the time at which it would count as gone.
         let knows = |(named, now): (&(Host, String), &u64)| {
             let before = before.get(named).copied().unwrap_or(0);
             *now >= before + 2
@@ -228,7 +233,8 @@ impl Gateways {
     }
 }
 
-/// Where clients reach it: where it listens, if that is one address, or else where its host is.
+/// The address at which clients reach a gateway: its listen address, or its host's address if it listens on all
+/// interfaces.
 fn address(host: Host, name: &str, gateway: &Gateway, state: &State) -> Option<String> {
     let listens = gateway.http.ip();
     if !listens.is_unspecified() {

@@ -1,5 +1,5 @@
-//! `GET /skiff/v1/network/pods`: who has which address, without the pods' specs. An answer without
-//! end, of JSON lines:
+//! `GET /skiff/v1/network/pods`: the address and labels of every pod, without its spec. The response is an
+//! endless stream of JSON lines:
 //!
 //! ```text
 //! {"type":"PUT","namespace":"shop","name":"cart-1","labels":{"app":"cart"},"ip":"10.42.1.7","node":"n1","revision":41}
@@ -7,13 +7,13 @@
 //! {"type":"DELETE","namespace":"shop","name":"cart-1","revision":63}
 //! ```
 //!
-//! First one `PUT` for each pod there is, in the order of namespaces and names, then `SYNCED`; from
-//! there on a line for each change that matters here. `ip` and `node` are left out while the pod has
-//! none, and so are `ports` (`[{"name":"web","port":8080,"protocol":"TCP"}]`) where it names none. Pods that have ended for good, whose address may be somebody else's by now, and pods on
-//! their nodes' own network, whose address is the node's, are as if they did not exist.
+//! It starts with one `PUT` per existing pod, sorted by namespace and name, followed by `SYNCED`. After that it
+//! has one line for each change of these fields. `ip` and `node` are omitted while the pod has none, and `ports`
+//! (`[{"name":"web","port":8080,"protocol":"TCP"}]`) is omitted if it has no named ports. Terminated pods, whose
+//! address may have been reused, and host-network pods, whose address is the node's, are treated as nonexistent.
 //!
-//! The answer ends when the client is too slow or the server goes on without the history in between;
-//! the client starts over, and takes what it hears until `SYNCED` for all there is.
+//! The stream ends if the client is too slow or the server's change history has a gap. The client then
+//! reconnects and treats the pods that it receives before `SYNCED` as the complete set.
 
 use std::convert::Infallible;
 
@@ -30,9 +30,9 @@ use skiff_store::watch::{Interest, Watch, WatchHub};
 
 use crate::http::reply::{JSON, Refused, retry_after, with_body};
 
-/// Bytes of lines sent at once.
+/// Approximate maximum number of bytes per chunk.
 const CHUNK: usize = 64 << 10;
-/// Seconds after which a server without a leader may be asked again.
+/// `Retry-After` when the server has no leader.
 const RETRY_SECONDS: u32 = 1;
 
 pub(super) async fn answer(store: &Store, hub: &WatchHub) -> Result<Response, Refused> {
@@ -42,7 +42,7 @@ pub(super) async fn answer(store: &Store, hub: &WatchHub) -> Result<Response, Re
     };
     let mut state = store.state();
     if state.revision() == Revision(0) {
-        // A server that joined just now knows nothing yet: that is no empty cluster.
+        // A server that has just joined has an empty state, which must not be served as an empty cluster.
         state = store
             .read()
             .await
@@ -63,7 +63,7 @@ pub(super) async fn answer(store: &Store, hub: &WatchHub) -> Result<Response, Re
 }
 
 struct Pods {
-    /// The pod that was told last, while those of `state` are still being told.
+    /// `Some` while the initial pods of `state` are being sent; holds the key of the last one sent.
     after: Option<Option<skiff_api::Key>>,
     state: State,
     watch: Watch,
@@ -80,7 +80,7 @@ impl Pods {
             let change = self.watch.next().await?;
             tell(&change, &mut out);
         }
-        // What waits already goes out with it.
+        // Add changes that are already queued to the same chunk.
         while out.len() < CHUNK {
             let Some(change) = self.watch.try_next() else {
                 break;
@@ -90,7 +90,7 @@ impl Pods {
         Some(out.into())
     }
 
-    /// Tells some of the pods that are there.
+    /// Appends the next chunk of initial `PUT` lines, and `SYNCED` after the last.
     fn begin(&mut self, after: Option<skiff_api::Key>, out: &mut Vec<u8>) {
         let first = skiff_api::Key::new(Kind::Pod, "", "");
         let begin = after.unwrap_or(first);
@@ -109,12 +109,12 @@ impl Pods {
         let synced = json!({"type": "SYNCED", "revision": revision});
         out.extend_from_slice(synced.to_string().as_bytes());
         out.push(b'\n');
-        // It held on to all that was there.
+        // Release the snapshot, which keeps old objects in memory.
         self.state = State::default();
     }
 }
 
-/// A line for a change, if it is one here.
+/// Appends a line for `change` if it affects the fields in this stream.
 fn tell(change: &skiff_engine::Change, out: &mut Vec<u8>) {
     let side = |side: &Option<Object>| side.as_ref().and_then(fields);
     let (was, now) = (side(&change.was), side(&change.now));
@@ -128,7 +128,7 @@ fn tell(change: &skiff_engine::Change, out: &mut Vec<u8>) {
     }
 }
 
-/// What is told of a pod; nothing of one that has no address of its own and never will.
+/// The fields sent for a pod; `None` for terminated and host-network pods, which have no address of their own.
 fn fields(pod: &Object) -> Option<Map<String, Value>> {
     let view = pod.pod()?;
     if view.phase.is_terminal() || view.host_network {

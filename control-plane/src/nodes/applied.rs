@@ -1,4 +1,4 @@
-//! Which nodes send to the endpoints that there were at a revision, as their heartbeats say.
+//! Which endpoint revision each node's nftables rules have applied, according to its heartbeats.
 
 use skiff_api::Revision;
 use tokio::sync::watch;
@@ -6,8 +6,8 @@ use tokio::sync::watch;
 use super::{ALIVE, Nodes};
 
 impl Nodes {
-    /// The live nodes whose packet rules do not follow the endpoints up to a revision yet. Nodes
-    /// that never had any are not among them.
+    /// The live nodes whose nftables rules have not yet applied the endpoints of `revision`. Nodes that never reported
+    /// a revision are excluded.
     #[must_use]
     pub fn lagging(&self, revision: Revision) -> Vec<String> {
         let agents = self.lock();
@@ -18,7 +18,7 @@ impl Nodes {
         lagging.map(|(node, _)| node.clone()).collect()
     }
 
-    /// Changes whenever a node follows newer endpoints.
+    /// A receiver that is notified whenever a node reports a new endpoint revision.
     #[must_use]
     pub fn applied_news(&self) -> watch::Receiver<()> {
         self.0.applied.subscribe()

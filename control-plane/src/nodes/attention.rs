@@ -1,30 +1,29 @@
-//! Whether this server listened all the time. A process that was stopped, or a machine that slept,
-//! finds everybody silent when it goes on, though their heartbeats wait in its sockets: it must
-//! listen anew before it judges anybody. Pure: times are arguments, counted from the server's
-//! start.
+//! Detects pauses of this server, such as a stopped process or a suspended machine. After a pause all heartbeats look
+//! overdue, although new ones are waiting in the sockets, so their timeouts must restart. Reads no clock: times are
+//! arguments, measured from the server's start.
 
 use std::time::Duration;
 
 use skiff_engine::plan::Heartbeats;
 
-/// The server looks at its clock so often.
+/// Interval between clock checks.
 pub const PACE: Duration = Duration::from_millis(250);
 
-/// More time than this between two looks is a pause: four looks were missed.
+/// A longer gap between two clock checks counts as a pause: four intervals.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// What the looks at the clock have shown.
+/// Tracks pauses, based on the gaps between clock checks.
 #[derive(Debug, Default)]
 pub struct Attention {
     looked: Duration,
-    /// Since when there was no pause.
+    /// When the last pause ended.
     since: Duration,
-    /// The length of all pauses.
+    /// The total duration of all pauses.
     paused: Duration,
 }
 
 impl Attention {
-    /// Looks at the clock.
+    /// Records a clock check at `now`.
     pub fn look(&mut self, now: Duration) {
         let gap = now.saturating_sub(self.looked);
         if gap > PAUSE {
@@ -34,8 +33,8 @@ impl Attention {
         self.looked = self.looked.max(now);
     }
 
-    /// What this server heard, given when it heard each node last. Silence counts from the last
-    /// pause at the earliest; pauses are no time of listening.
+    /// Computes each node's heartbeat age from the time of its last heartbeat. Ages count from the end of the last
+    /// pause at the earliest, and pauses do not count as listening time.
     pub fn heartbeats(
         &mut self,
         now: Duration,

@@ -1,9 +1,9 @@
-//! A heartbeat as the Lease that a kubelet would write.
+//! Presents a heartbeat as the Lease object that a kubelet would write.
 
 use serde_json::json;
 use skiff_api::{Millis, Object};
 
-/// How long a lease holds, in seconds: the time after which a silent node is taken for lost.
+/// The Lease's duration in seconds: the time without a heartbeat after which a node counts as lost.
 const DURATION_SECONDS: i64 = 4;
 
 pub(super) fn of(node: &str, heard: Millis) -> Option<Object> {

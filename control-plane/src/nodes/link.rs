@@ -1,5 +1,5 @@
-//! Requests on one reverse connection, with both bodies open at once.
-//! Uses `h2` without hyper: hyper cannot reset a request whose body waits for the agent to read.
+//! Full-duplex HTTP/2 requests on one reverse connection. Uses `h2` directly, because hyper cannot reset a request
+//! whose body is waiting for the agent to read it.
 
 use std::io;
 use std::pin::Pin;
@@ -14,28 +14,28 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::places::{Place, Places};
 
-/// Unread bytes of one answer.
+/// Flow-control window: the maximum unread bytes of one response.
 const STREAM_WINDOW: u32 = 256 << 10;
-/// More than the windows of all requests together: stalled answers never hold up heartbeats.
+/// Larger than all stream windows together, so that stalled responses never block heartbeats.
 const CONNECTION_WINDOW: u32 = 1 << 30;
-/// Memory that unread small frames may take beside their bytes. An agent that sends more is cut off.
+/// Limit on the memory overhead of unread small frames. An agent that exceeds it is disconnected.
 const SMALL_FRAMES_MAX: usize = 64 << 20;
-/// The longest record of a session fits into one frame.
+/// Maximum frame size; large enough for the longest session record.
 const FRAME_MAX: u32 = 64 << 10;
-/// The longest head of an answer.
+/// Maximum size of a response's headers.
 const HEAD_MAX: u32 = 16 << 10;
 
-/// The way to one agent. Cheap to clone.
+/// The connection to one agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     sender: SendRequest<Bytes>,
     pub(super) clients: Places,
 }
 
-/// The body of a request. The request is reset when both its bodies are dropped.
+/// The body of a request. The stream is reset when both this and the response body are dropped.
 pub(crate) struct Outgoing(SendStream<Bytes>);
 
-/// The body of an answer.
+/// The body of a response.
 #[derive(Debug)]
 pub(crate) struct Incoming {
     body: RecvStream,
@@ -43,7 +43,7 @@ pub(crate) struct Incoming {
 }
 
 impl Link {
-    /// Begins HTTP/2. The caller polls the connection.
+    /// Performs the HTTP/2 handshake. The caller must poll the returned connection.
     pub(super) async fn open<S>(stream: S) -> io::Result<(Self, Connection<S>)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -61,7 +61,8 @@ impl Link {
         Ok((Self { sender, clients }, connection))
     }
 
-    /// Sends the head of a request. The `target` is a path, or for CONNECT an authority. The answer holds the `place`.
+    /// Sends the request headers. `target` is a path, or an authority for CONNECT. The response body holds the slot
+    /// `place` until it is dropped.
     pub(super) fn begin(
         &self,
         method: Method,
@@ -96,7 +97,7 @@ impl Link {
         Ok((Outgoing(body), answer))
     }
 
-    /// Sends a GET of the server's own.
+    /// Sends a GET on the server's own behalf, which needs no client slot.
     pub(super) async fn get(&self, path: &str) -> io::Result<Response<Incoming>> {
         self.begin(Method::GET, path, None)?.1.await
     }
@@ -108,7 +109,7 @@ impl Stream for Incoming {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let data = ready!(self.body.poll_data(context));
         if let Some(Ok(data)) = &data {
-            // A stream that is closed needs no window any more.
+            // Ignore the error: a closed stream needs no flow-control window.
             drop(self.body.flow_control().release_capacity(data.len()));
         }
         Poll::Ready(data.map(|data| data.map_err(io::Error::other)))
@@ -116,7 +117,7 @@ impl Stream for Incoming {
 }
 
 impl AsyncWrite for Outgoing {
-    /// Takes a whole frame as soon as the window has any room, so that records are not cut into small frames.
+    /// Accepts a whole frame as soon as the window has any capacity, so that records are not split into small frames.
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -1,25 +1,26 @@
-//! The places of clients on one connection to an agent. A user gets another one while more are free than it
-//! holds, so whoever comes first leaves half for the others.
+//! Shares the request slots of one agent connection among API users. A user gets another slot only while more are free
+//! than it holds, so the first user leaves half of them for the others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Sessions, logs and proxied requests of clients on one connection. An agent takes twice as many requests,
-/// so webhooks and the server's own requests always find room.
+/// Maximum number of client sessions, log streams and proxied requests per connection. An agent accepts twice as many
+/// requests, which leaves capacity for webhooks and the server's own requests.
 pub(super) const CLIENTS_MAX: usize = 512;
 
-/// How many places each user holds. Cheap to clone.
+/// The number of slots that each user holds. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Places(Arc<Mutex<BTreeMap<Arc<str>, usize>>>);
 
-/// One place; dropping it gives it back.
+/// One request slot, released on drop.
 #[derive(Debug)]
 pub(super) struct Place(Places, Arc<str>);
 
 impl Places {
-    /// A place for a user, if its share has one.
+    /// Acquires a slot for `user`; `None` if the user's share is used up.
     pub(super) fn take(&self, user: &str) -> Option<Place> {
-        // Whoever may edit a namespace can make any number of its ServiceAccounts.
+        // The ServiceAccounts of a namespace count as one user, because anyone who can edit the namespace can create
+        // more.
         let namespace = user
             .rsplit_once(':')
             .filter(|_| user.starts_with("system:serviceaccount:"));

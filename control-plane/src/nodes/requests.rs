@@ -1,4 +1,5 @@
-//! Requests to a node's agent. Answers are untrusted: a refusal is bounded, and is worded anew here.
+//! Requests to a node's agent. Responses are untrusted: an error body is read only up to a limit, and its `Status` is
+//! rebuilt here.
 
 use std::fmt::Display;
 use std::io;
@@ -15,22 +16,22 @@ use tokio_util::io::StreamReader;
 use super::Nodes;
 use super::link::{Incoming, Outgoing};
 
-/// How long an agent may take to begin its answer to a GET.
+/// Timeout for the response headers of a GET.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How long an agent may take to open a pipe: its Engine may have hundreds of commands to start.
+/// Timeout for opening a pipe. It is long because Docker may have hundreds of commands to start.
 const OPEN_MAX: Duration = Duration::from_secs(90);
-/// The longest refusal that is read.
+/// Maximum size of an error response body.
 const REFUSAL_MAX: usize = 4096;
 
-/// Both bodies of a request, as a connection with half-close.
+/// A request body and its response body, joined into a duplex stream that supports half-close.
 pub(crate) type Pipe = Join<StreamReader<Incoming, Bytes>, Outgoing>;
 
-/// For whom a request is made.
+/// On whose behalf a request is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller<'a> {
-    /// A user of the API, who may keep the request open. Each has a share of such requests.
+    /// An API user, who may keep the request open. Each user has a limited share of such requests.
     Client(&'a str),
-    /// The server, which bounds its requests by itself.
+    /// The server itself, which limits its own requests.
     Server,
 }
 
@@ -38,7 +39,7 @@ impl Nodes {
     /// Sends a GET to a node's agent.
     ///
     /// # Errors
-    /// 503 if the agent is not connected, 504 if it does not answer, 429 if the user has its share.
+    /// 503 if the agent is not connected, 504 on timeout, 429 if the user has too many open requests.
     pub(crate) async fn get(
         &self,
         node: &str,
@@ -51,10 +52,10 @@ impl Nodes {
             .map(Body::from_stream))
     }
 
-    /// Sends a POST to a node's agent. The caller bounds the time.
+    /// Sends a POST to a node's agent. The caller must apply a timeout.
     ///
     /// # Errors
-    /// 503 if the agent is not connected, or its connection or the body breaks.
+    /// 503 if the agent is not connected, or if the connection or the `body` stream fails.
     pub(crate) async fn post(
         &self,
         node: &str,
@@ -64,7 +65,7 @@ impl Nodes {
         let (mut to, answer) = self.begin(node, Caller::Server, Method::POST, path)?;
         let mut body = std::pin::pin!(body);
         let sending = async {
-            // The answer says why an agent reads no more.
+            // Ignore write errors: if the agent stops reading, its response gives the reason.
             while let Some(piece) = body.next().await {
                 if to.write_all(&piece?).await.is_err() {
                     return Ok(());
@@ -73,15 +74,15 @@ impl Nodes {
             to.shutdown().await.or(io::Result::Ok(()))
         };
         tokio::select! {
-            Err(err) = sending => Err(Status::failure(Reason::ServiceUnavailable, format!("the source failed: {err}"))),
+            Err(err) = sending => Err(Status::failure(Reason::ServiceUnavailable, format!("cannot read the data to send to the agent: {err}"))),
             answer = answer => Ok(answer?.map(Body::from_stream)),
         }
     }
 
-    /// Opens a TCP connection to a port at the address of a pod: `CONNECT UID:PORT`.
+    /// Opens a TCP connection to a port of a pod: `CONNECT UID:PORT`.
     ///
     /// # Errors
-    /// As [`Nodes::pipe`].
+    /// As for [`Nodes::pipe`].
     pub(crate) async fn connect(
         &self,
         node: &str,
@@ -101,10 +102,10 @@ impl Nodes {
         })
     }
 
-    /// Sends a request whose body begins with `first`, and keeps both bodies open.
+    /// Sends a request whose body starts with `first`, and keeps both directions open.
     ///
     /// # Errors
-    /// As [`Nodes::get`]; 400 or 503 with the agent's words if it refuses.
+    /// As for [`Nodes::get`]; 400 or 503 with the agent's message if it refuses.
     pub(crate) async fn pipe(
         &self,
         node: &str,
@@ -115,7 +116,7 @@ impl Nodes {
     ) -> Result<Pipe, Status> {
         let (mut to, answer) = self.begin(node, caller, method, target)?;
         let opening = async {
-            // The answer says why an agent reads no more.
+            // Ignore write errors: if the agent stops reading, its response gives the reason.
             drop(to.write_all(first).await);
             let answer = answer.await?;
             if !answer.status().is_success() {
@@ -145,7 +146,7 @@ impl Nodes {
             Caller::Server => None,
             Caller::Client(user) => Some(link.clients.take(user).ok_or_else(|| {
                 let message = format!(
-                    "{user} has its share of the sessions and logs of node {node:?} open already"
+                    "{user} has too many open sessions and log streams on node {node:?}; close some and try again"
                 );
                 Status::failure(Reason::TooManyRequests, message)
             })?),
@@ -162,7 +163,7 @@ async fn within<T>(
     answer: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     tokio::time::timeout(limit, answer).await.map_err(|_| {
-        let message = format!("the agent of node {node:?} did not answer in time");
+        let message = format!("the agent of node {node:?} did not respond in time");
         Status::failure(Reason::Timeout, message)
     })?
 }
@@ -172,7 +173,8 @@ fn unreachable(node: &str, why: impl Display) -> Status {
     Status::failure(Reason::ServiceUnavailable, message)
 }
 
-/// Only the words of a refusal reach the client, so that an agent cannot redirect it.
+/// Converts an agent's error response to a `Status`. Only its message is passed on, so that an agent cannot redirect
+/// the client.
 pub(crate) async fn refusal(answer: Response<Body>) -> Status {
     let code = answer.status();
     let body = axum::body::to_bytes(answer.into_body(), REFUSAL_MAX).await;
@@ -183,6 +185,9 @@ pub(crate) async fn refusal(answer: Response<Body>) -> Status {
         StatusCode::BAD_REQUEST => Reason::BadRequest,
         _ => Reason::ServiceUnavailable,
     };
-    let words = said.map_or_else(|| format!("the agent answered {code}"), |said| said.message);
+    let words = said.map_or_else(
+        || format!("the agent responded with {code}"),
+        |said| said.message,
+    );
     Status::failure(reason, words.replace(char::is_control, " "))
 }

@@ -1,4 +1,5 @@
-//! Asks agents what their nodes and pods use. A node that answers late or wrongly has no figures.
+//! Collects the resource usage of nodes and pods from the agents. A node whose response is late or invalid has no
+//! metrics.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,13 +15,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Caller, Nodes};
 
-/// How long all agents together may take. An agent's first measurement takes half a second.
+/// Timeout for querying all agents. An agent's first measurement takes half a second.
 const TIME_MAX: Duration = Duration::from_secs(3);
-/// The longest answer: enough for more than a thousand containers.
+/// Maximum response size: enough for more than a thousand containers.
 const BYTES_MAX: usize = 256 << 10;
 
 impl Nodes {
-    /// Asks all of these nodes at once, each on its own connection.
+    /// Queries `nodes` concurrently, each on its own connection.
     pub(crate) async fn measure(&self, nodes: BTreeSet<Arc<str>>, caller: Caller<'_>) -> Measured {
         let (deadline, mut measured) = (Instant::now() + TIME_MAX, Measured::default());
         let mut answers: FuturesUnordered<_> = nodes

@@ -1,5 +1,4 @@
-//! The accepting side: what other servers ask of this one. Raft's messages, snapshots, and requests
-//! of clients that they forward.
+//! The server side of peer connections: receives Raft messages, snapshots and forwarded client requests.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,23 +25,23 @@ use crate::handler::Handler;
 use crate::http::reply;
 use crate::members::Members;
 
-/// A quiet dialler is asked so often whether it is still there…
+/// Interval of keep-alive pings on an idle connection.
 const PING_EVERY: Duration = Duration::from_secs(5);
-/// …and hung up on if it does not answer within this.
+/// The connection is closed if a ping gets no response within this time.
 const PING_MAX: Duration = Duration::from_secs(5);
-/// What may be on its way on one request: at 4 MiB and 20 ms of round trip, 200 MB a second.
+/// Flow control window per request. 4 MiB allows 200 MB/s at a round-trip time of 20 ms.
 const WINDOW_BYTES: u32 = 4 << 20;
-/// Heads of forwarded requests are as long as clients make them.
+/// Header size limit. It must fit the headers of any forwarded client request.
 const HEADERS_BYTES_MAX: u32 = 512 << 10;
-/// Requests of one server under way at once.
+/// Maximum number of concurrent requests from one server.
 pub(super) const STREAMS_MAX: u32 = 4096;
-/// How long requests under way may take to finish once the transport stops.
+/// Time allowed for requests in progress to finish when the transport stops.
 pub(super) const DRAIN_MAX: Duration = Duration::from_secs(1);
 
 type Refusal = (StatusCode, String);
 
 impl Inner {
-    /// Serves a connection of another server until it ends, `over` is, or the transport stops.
+    /// Serves a peer connection until it closes, `over` completes, or the transport stops.
     pub(super) async fn accept<S>(
         self: Arc<Self>,
         stream: S,
@@ -74,14 +73,14 @@ impl Inner {
             }
         };
         if let Err(err) = ended {
-            tracing::debug!(error = %err, "a connection of a server ended");
+            tracing::debug!(error = %err, "peer connection failed");
         }
     }
 
     async fn answer(self: Arc<Self>, request: Request<Incoming>, handler: Handler) -> Response {
         let from = request.headers().get(MEMBER);
         let Some(from) = from.and_then(|value| value.to_str().ok()?.parse().ok()) else {
-            return plain(bad("the server does not say who it is"));
+            return plain(bad("the skiff-member header is missing or invalid"));
         };
         let Some(group) = self.group() else {
             let why = "this server is starting or stopping".to_owned();
@@ -89,7 +88,8 @@ impl Inner {
         };
         let forwarded = headers::is_forwarded(request.headers());
         if let Some(why) = self.refusal(from, group.as_ref()) {
-            // A request that is forwarded belongs to a client, which has to wait for a leader.
+            // For a forwarded request, respond "not the leader", so that the sender keeps looking for one on the
+            // client's behalf.
             return if forwarded {
                 crate::forward::not_leader(&why)
             } else {
@@ -108,19 +108,19 @@ impl Inner {
             }
             (&Method::GET, SNAPSHOT_PATH) => self.standing(from, &request, group.as_ref()),
             (&Method::POST, SNAPSHOT_PATH) => self.take_snapshot(from, request, group).await,
-            _ => Err((StatusCode::NOT_FOUND, "servers do not ask that".into())),
+            _ => Err((StatusCode::NOT_FOUND, "unknown peer route".into())),
         };
         plain(answered.unwrap_or_else(|refusal| refusal))
     }
 
-    /// Why a server is turned away, if it is.
+    /// The reason for rejecting a server, if any.
     pub(super) fn refusal(&self, from: u64, group: &dyn Group) -> Option<String> {
         let listed: Arc<Members> = self.members.borrow().clone();
         let stranger = book::is_stranger(from, self.member, &listed, &group.status());
         stranger.then(|| {
             if from == self.member {
                 format!(
-                    "two servers say that they are server {from}; was its data directory copied?"
+                    "two servers both claim to be server {from}; was its data directory copied?"
                 )
             } else {
                 format!("server {from} is not a member of this cluster; was it removed?")
@@ -128,7 +128,7 @@ impl Inner {
         })
     }
 
-    /// Takes messages for as long as they come and the sender belongs to us.
+    /// Receives Raft messages until the stream ends or the sender is no longer a member.
     async fn take_messages(
         &self,
         from: u64,
@@ -155,7 +155,7 @@ impl Inner {
                     }
                 }
                 () = self.stop.cancelled() => {
-                    return Ok((StatusCode::OK, "this server stops".into()));
+                    return Ok((StatusCode::OK, "this server is stopping".into()));
                 }
             }
         }
@@ -164,24 +164,26 @@ impl Inner {
     fn checked(&self, from: u64, message: Message) -> Result<Message, Refusal> {
         if message.from != from || message.to != self.member {
             return Err(bad(&format!(
-                "a message from server {} to server {} came from server {from} to server {}",
+                "a message from server {} to server {} arrived on the connection from server {from} to server {}",
                 message.from, message.to, self.member
             )));
         }
         if message.get_msg_type() == MessageType::MsgSnapshot {
-            return Err(bad("a snapshot came among the messages"));
+            return Err(bad("unexpected snapshot in the message stream"));
         }
         Ok(message)
     }
 
-    /// Says how many frames of a snapshot are here.
+    /// Responds with the number of snapshot frames already received, or 204 if the snapshot is not needed.
     fn standing(
         &self,
         from: u64,
         request: &Request<Incoming>,
         group: &dyn Group,
     ) -> Result<Refusal, Refusal> {
-        let number = |name| number(request, name).ok_or_else(|| bad("index and term are needed"));
+        let number = |name| {
+            number(request, name).ok_or_else(|| bad("the index and term parameters are required"))
+        };
         let (index, term) = (number("index")?, number("term")?);
         if group.status().applied >= index {
             return Ok((StatusCode::NO_CONTENT, String::new()));
@@ -200,11 +202,12 @@ impl Inner {
         let full = |_| {
             (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "another one is under way".to_owned(),
+                "too many snapshots are being received".to_owned(),
             )
         };
         let turn = self.receiving.clone().try_acquire_owned().map_err(full)?;
-        let frames = number(&request, "frames").ok_or_else(|| bad("frames are needed"))?;
+        let frames =
+            number(&request, "frames").ok_or_else(|| bad("the frames parameter is required"))?;
         let mut body = request.into_body();
         let (message, rest) = first_message(&mut body).await?;
         let metadata = message.get_snapshot().get_metadata();
@@ -223,14 +226,17 @@ impl Inner {
         if assembly.frames() != frames {
             let there = assembly.frames();
             self.unfinished.keep(which, assembly, Instant::now());
-            return Err((StatusCode::CONFLICT, format!("{there} frames are here")));
+            return Err((
+                StatusCode::CONFLICT,
+                format!("cannot resume there: {there} frames were received"),
+            ));
         }
         let assembling = Assembling::start(which, assembly, self.unfinished.clone());
         if !feed(&mut body, rest, &assembling).await {
-            return Err(bad("the stream broke off"));
+            return Err(bad("the snapshot stream was interrupted"));
         }
         let state = assembling.finish().await.map_err(|why| bad(&why))?;
-        // It goes on although the sender may hang up now: it is here, and raft wants to know.
+        // Install in a separate task, so that a complete snapshot reaches Raft even if the sender disconnects now.
         let installing = tokio::spawn(async move {
             let installed = group.install(message, state).await;
             drop(turn);
@@ -242,12 +248,12 @@ impl Inner {
     }
 }
 
-/// Reads up to the end of the message that a stream begins with.
+/// Reads the Raft message at the start of a snapshot stream. Also returns the bytes that follow it.
 async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), Refusal> {
     let mut decoder = Decoder::default();
     loop {
         let Some(Ok(frame)) = body.frame().await else {
-            return Err(bad("the stream broke off before the snapshot's message"));
+            return Err(bad("the stream ended before the snapshot's message"));
         };
         decoder.push(frame.data_ref().map_or(&[][..], |data| data));
         if let Some(message) = decoder.next().map_err(|err| bad(&chain(&err)))? {
@@ -256,7 +262,7 @@ async fn first_message(body: &mut Incoming) -> Result<(Message, bytes::Bytes), R
     }
 }
 
-/// Passes a stream on; whether it came to its end.
+/// Feeds the stream to the assembler. Returns `false` if the stream was interrupted.
 async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &Assembling) -> bool {
     let mut wanted = assembling.push(first).await;
     while wanted {
@@ -270,14 +276,16 @@ async fn feed(body: &mut Incoming, first: bytes::Bytes, assembling: &Assembling)
             None => return true,
         }
     }
-    // The assembly gave up: it says why at the end.
+    // The assembler failed; `finish` returns the reason.
     true
 }
 
-/// Answers a client's request as if the client were connected here.
+/// Handles a forwarded request as if the client were connected to this server.
 pub(super) async fn forward(mut request: Request<Body>, handler: Handler) -> Response {
     if !headers::take_in(&mut request) {
-        return plain(bad("the identity of a forwarded request cannot be read"));
+        return plain(bad(
+            "the identity headers of the forwarded request are invalid",
+        ));
     }
     handler.answer(request).await
 }

@@ -1,5 +1,5 @@
-//! Receiving snapshots: frames are put together off the runtime's threads, and what a broken stream
-//! left is kept for a while, so that its sender can go on.
+//! Receives snapshots. Frames are assembled on a blocking thread. A partly received snapshot is kept for a while, so
+//! that the sender can resume.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Unfinished snapshots kept: each holds what it has of a state in memory.
+/// Maximum number of partial snapshots to keep. Each holds part of a state in memory.
 const KEPT_MAX: usize = 1;
-/// How long one is kept; its sender tries again within seconds.
+/// How long a partial snapshot is kept. Its sender retries within seconds.
 pub(super) const KEPT_FOR: Duration = Duration::from_secs(30);
-/// Pieces between the connection and the assembly: while these wait, the sender does too.
+/// Number of chunks buffered between the connection and the assembler. A full buffer slows the sender down.
 const PIECES: usize = 16;
 
-/// Which snapshot: two senders' of the same index may differ in form.
+/// Identifies a snapshot. It includes the sender, because two senders may encode the same index differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Which {
     pub(super) from: u64,
@@ -25,7 +25,7 @@ pub(super) struct Which {
     pub(super) term: u64,
 }
 
-/// Unfinished snapshots.
+/// Partly received snapshots.
 #[derive(Debug, Default)]
 pub(super) struct Unfinished(Mutex<Vec<Kept>>);
 
@@ -37,7 +37,7 @@ struct Kept {
 }
 
 impl Unfinished {
-    /// How many frames of it are there.
+    /// Number of frames already received for this snapshot.
     pub(super) fn frames(&self, which: Which, now: Instant) -> u64 {
         let mut kept = self.lock();
         forget_old(&mut kept, now);
@@ -45,7 +45,7 @@ impl Unfinished {
         found.map_or(0, |one| one.assembly.frames())
     }
 
-    /// What is there of it, to go on with; a new assembly if nothing is.
+    /// Removes and returns the partly received snapshot, so that the transfer can resume; a new one if there is none.
     pub(super) fn take(&self, which: Which, now: Instant) -> Assembly {
         let mut kept = self.lock();
         forget_old(&mut kept, now);
@@ -53,7 +53,7 @@ impl Unfinished {
         place.map_or_else(Assembly::default, |place| kept.swap_remove(place).assembly)
     }
 
-    /// Keeps what is there of it; the oldest make room.
+    /// Stores a partly received snapshot, evicting the oldest if necessary.
     pub(super) fn keep(&self, which: Which, mut assembly: Assembly, now: Instant) {
         if assembly.frames() == 0 {
             return;
@@ -72,7 +72,7 @@ impl Unfinished {
         });
     }
 
-    /// Forgets what was kept for too long.
+    /// Drops partial snapshots older than `KEPT_FOR`.
     pub(super) fn forget_old(&self, now: Instant) {
         forget_old(&mut self.lock(), now);
     }
@@ -86,8 +86,7 @@ fn forget_old(kept: &mut Vec<Kept>, now: Instant) {
     kept.retain(|one| now.saturating_duration_since(one.since) < KEPT_FOR);
 }
 
-/// A snapshot that is being put together on a thread of its own. Dropping it before the end keeps
-/// what is there.
+/// A snapshot that is being assembled on a blocking thread. If it is dropped early, the partial snapshot is kept.
 pub(super) struct Assembling {
     pieces: mpsc::Sender<Piece>,
     thread: JoinHandle<Result<StateAt, SnapshotError>>,
@@ -106,17 +105,17 @@ impl Assembling {
         Self { pieces, thread }
     }
 
-    /// Takes the next bytes; whether they are still wanted.
+    /// Passes the next bytes to the assembler. Returns `false` if the assembler has failed.
     pub(super) async fn push(&self, bytes: Bytes) -> bool {
         self.pieces.send(Piece::Bytes(bytes)).await.is_ok()
     }
 
-    /// Makes the state of what came.
+    /// Finishes the snapshot and returns its state.
     ///
     /// # Errors
-    /// Why it is none.
+    /// If the snapshot is damaged or incomplete.
     pub(super) async fn finish(self) -> Result<StateAt, String> {
-        // If the thread wants nothing more it says why.
+        // If the thread has already exited, its result contains the reason.
         drop(self.pieces.send(Piece::End).await);
         let finished = self.thread.await.map_err(|err| err.to_string())?;
         finished.map_err(|err| super::chain(&err))

@@ -1,4 +1,4 @@
-//! Who is to be dialled, and who may dial us: decisions on the list of servers.
+//! Decides, from the member list, which servers to connect to and whose connections to reject.
 
 use std::collections::BTreeMap;
 
@@ -6,16 +6,16 @@ use skiff_store::raft::RaftStatus;
 
 use crate::members::Members;
 
-/// What to do so that the connections fit the list.
+/// The link changes needed to match the member list.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {
-    /// Members that vanished or moved.
+    /// Members that were removed or changed their address.
     pub(super) hang_up: Vec<u64>,
-    /// Members to dial, and where.
+    /// Members to connect to, with their addresses.
     pub(super) dial: Vec<(u64, String)>,
 }
 
-/// Compares whom we are connected to with the list.
+/// Compares the current links with the member list.
 pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u64) -> Changes {
     let stays = |member: u64, address: &str| {
         member != own
@@ -37,10 +37,10 @@ pub(super) fn changes(dialled: &BTreeMap<u64, String>, listed: &Members, own: u6
     }
 }
 
-/// Whether a dialler does not belong to the cluster.
+/// Whether a connecting server must be rejected as a non-member.
 ///
-/// Our list may be behind: a server that was added while we were away is not in it yet, and may
-/// even lead, or need our vote. So only a member that hears its leader says no, and never to that
+/// The local list may be stale: a server that was added while this one was down is missing from it, yet may be the
+/// leader or need this server's vote. So a server rejects others only while it knows a leader, and never rejects that
 /// leader.
 pub(super) fn is_stranger(from: u64, own: u64, listed: &Members, status: &RaftStatus) -> bool {
     let known = listed.contains_key(&from)

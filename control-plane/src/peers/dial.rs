@@ -1,4 +1,4 @@
-//! Connections to other servers: TCP, TLS, HTTP/2, each within a short time.
+//! Opens connections to other servers: TCP, TLS and HTTP/2, with short timeouts.
 
 use std::io;
 use std::time::Duration;
@@ -13,53 +13,54 @@ use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long TCP, and then TLS and HTTP/2 may take: an election takes as long.
+/// Timeout for the TCP connection, and again for the TLS handshake. An election takes about as long.
 const CONNECT_MAX: Duration = Duration::from_secs(1);
-/// A quiet connection is asked so often whether the other side is there…
+/// Interval of keep-alive pings on an idle connection.
 const PING_EVERY: Duration = Duration::from_millis(500);
-/// …and closed if it does not answer within this: a link so slow cannot hold a leader either.
+/// The connection is closed if a ping gets no response within this time. A slower link could not sustain a leader
+/// anyway.
 const PING_MAX: Duration = Duration::from_millis(1500);
-/// After a failure, whoever asks within this shares it: a thousand writes that wait for a leader
-/// are no reason to dial a thousand times.
+/// Callers within this time after a failed attempt share its error, so that many waiting writes do not each open a
+/// connection.
 const REDIAL_AFTER: Duration = Duration::from_millis(50);
-/// What the other side may send us on one request before we have read it.
+/// Flow control window for the response to one request.
 const WINDOW_BYTES: u32 = 1 << 20;
 
-/// Why there is no connection.
+/// Why a connection could not be established.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DialError {
     /// The address is not `HOST:PORT`.
     #[error("its address {address:?} is not HOST:PORT")]
     Address { address: String },
-    /// The host is no name that a certificate could have.
-    #[error("its host {host:?} is not a name")]
+    /// The host is not a valid TLS server name.
+    #[error("its host {host:?} is not a valid DNS name or IP address")]
     Name {
         host: String,
         #[source]
         source: InvalidDnsNameError,
     },
-    /// Nobody answers there.
-    #[error("connect to {address}")]
+    /// The TCP connection failed.
+    #[error("cannot connect to {address}")]
     Connect {
         address: String,
         #[source]
         source: io::Error,
     },
-    /// It is not a server of this cluster, or has no certificate for this name.
-    #[error("set up TLS with {address}")]
+    /// The TLS handshake failed: the server belongs to another cluster, or its certificate is not valid for this name.
+    #[error("TLS handshake with {address} failed")]
     Tls {
         address: String,
         #[source]
         source: io::Error,
     },
-    /// It does not speak HTTP/2.
-    #[error("speak HTTP/2 with {address}")]
+    /// The HTTP/2 handshake failed.
+    #[error("HTTP/2 handshake with {address} failed")]
     Http {
         address: String,
         #[source]
         source: hyper::Error,
     },
-    /// Somebody else tried just now.
+    /// The error of another caller's attempt that has just failed.
     #[error("{0}")]
     JustFailed(String),
 }
@@ -70,10 +71,10 @@ pub(super) struct Connection {
     _driver: AbortOnDropHandle<()>,
 }
 
-/// Dials a server.
+/// Connects to a server.
 ///
 /// # Errors
-/// [`DialError`] by the step that failed; nothing was sent then.
+/// [`DialError`] for the step that failed. No request was sent.
 pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connection, DialError> {
     let host = host_of(address).ok_or_else(|| DialError::Address {
         address: address.to_owned(),
@@ -108,7 +109,7 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
     })?;
     let driver = tokio::spawn(async move {
         if let Err(err) = driver.await {
-            tracing::debug!(error = %err, "a connection to a server broke");
+            tracing::debug!(error = %err, "connection to a peer failed");
         }
     });
     Ok(Connection {
@@ -119,10 +120,10 @@ pub(super) async fn connect(tls: &TlsConnector, address: &str) -> Result<Connect
 
 async fn in_time<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let timed = tokio::time::timeout(CONNECT_MAX, step).await;
-    timed.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "it took too long")))
+    timed.unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, "timed out")))
 }
 
-/// The host of `HOST:PORT`; an IPv6 address stands in brackets.
+/// The host of `HOST:PORT`, without the brackets of an IPv6 address.
 fn host_of(address: &str) -> Option<&str> {
     let (host, port) = address.rsplit_once(':')?;
     port.parse::<u16>().ok()?;
@@ -132,8 +133,7 @@ fn host_of(address: &str) -> Option<&str> {
     (!host.is_empty()).then_some(host)
 }
 
-/// The connection for everything large and everything forwarded, so that none of it stands in the
-/// way of heartbeats. Dialled when it is needed.
+/// The connection for snapshots and forwarded requests, separate so that they never delay heartbeats. Opened on demand.
 #[derive(Default)]
 pub(super) struct Bulk(Mutex<Held>);
 
@@ -144,10 +144,10 @@ struct Held {
 }
 
 impl Bulk {
-    /// A sender on the connection that is there, or on a new one.
+    /// Returns a sender on the existing connection, or connects first.
     ///
     /// # Errors
-    /// [`DialError`]. Those that wait for the same attempt share its failure.
+    /// [`DialError`]. Callers that waited for the same attempt share its error.
     pub(super) async fn sender(
         &self,
         tls: &TlsConnector,

@@ -1,21 +1,21 @@
-//! Frames on a stream of bytes: `length u32, little-endian | bytes`, one after the other.
+//! Length-prefixed framing of a byte stream: each frame is `length u32, little-endian | bytes`.
 
 use bytes::{Bytes, BytesMut};
 
 const LEN_BYTES: usize = 4;
 
-/// A frame that is longer than its kind allows.
+/// A frame exceeds the size limit of its stream.
 #[derive(Debug, thiserror::Error)]
-#[error("a frame of {bytes} bytes is longer than {most}")]
+#[error("a frame of {bytes} bytes exceeds the limit of {most}")]
 pub(super) struct TooLong {
     pub(super) bytes: usize,
     pub(super) most: usize,
 }
 
-/// Appends what `write` appends as one frame; on failure nothing is appended.
+/// Appends the output of `write` as one frame. On failure `out` is left unchanged.
 ///
 /// # Errors
-/// That of `write`, or [`TooLong`] if there is more than `most` bytes of it.
+/// The error of `write`, or [`TooLong`] if it writes more than `most` bytes.
 pub(super) fn append<E: From<TooLong>>(
     out: &mut Vec<u8>,
     most: usize,
@@ -38,7 +38,7 @@ pub(super) fn append<E: From<TooLong>>(
     Ok(())
 }
 
-/// Takes bytes however they were cut, and gives frames.
+/// Splits a byte stream, received in chunks of any size, into frames.
 #[derive(Debug)]
 pub(super) struct Frames {
     unread: BytesMut,
@@ -46,7 +46,7 @@ pub(super) struct Frames {
 }
 
 impl Frames {
-    /// Of at most so many bytes each.
+    /// Creates a decoder for frames of at most `most` bytes.
     pub(super) fn new(most: usize) -> Self {
         Self {
             unread: BytesMut::new(),
@@ -58,11 +58,10 @@ impl Frames {
         self.unread.extend_from_slice(bytes);
     }
 
-    /// The next frame, if all of it is there. A length that no frame has is refused before any of
-    /// its bytes are kept.
+    /// Returns the next frame if it is complete. An oversized frame is rejected as soon as its length is read.
     ///
     /// # Errors
-    /// [`TooLong`]; the stream cannot be read on.
+    /// [`TooLong`]; the rest of the stream is then unreadable.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, TooLong> {
         let Some((len, rest)) = self.unread.split_first_chunk::<LEN_BYTES>() else {
             return Ok(None);
@@ -79,7 +78,7 @@ impl Frames {
         Ok(Some(self.unread.split_to(bytes).freeze()))
     }
 
-    /// What came after the last frame that was taken.
+    /// The buffered bytes after the last frame that was returned.
     pub(super) fn into_rest(self) -> BytesMut {
         self.unread
     }

@@ -1,4 +1,4 @@
-//! What the transport needs of a member's store; tests put something smaller in its place.
+//! The transport's interface to the store. Tests substitute a smaller implementation.
 
 use futures_util::future::BoxFuture;
 use raft::eraftpb::Message;
@@ -6,7 +6,7 @@ use skiff_store::Store;
 use skiff_store::raft::RaftStatus;
 use skiff_store::snapshot::StateAt;
 
-/// A member of a group, as its transport sees it. The meaning is that of [`Store`]'s own methods.
+/// The operations of a Raft member that the transport uses. Each matches the [`Store`] method of the same name.
 pub trait Group: Send + Sync {
     /// See [`Store::status`].
     fn status(&self) -> RaftStatus;

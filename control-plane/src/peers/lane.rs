@@ -1,12 +1,11 @@
-//! Small writes on their way to the leader: many on one stream of HTTP/2 that stays open, each a
-//! frame. A stream for each would cost both servers more than the write itself. What could have been
-//! carried out is never said to have had no effect.
+//! Forwards small writes to the leader as frames on one long-lived HTTP/2 stream. A stream per request would cost both
+//! servers more than the write itself. A request that may have taken effect is never reported as unsent.
 //!
-//! | file | what |
+//! | module | purpose |
 //! |---|---|
-//! | `stream` | the asking side of one such stream |
-//! | `serve` | the answering side |
-//! | `record` | requests and answers as frames |
+//! | `stream` | the client side of the stream |
+//! | `serve` | the server side |
+//! | `record` | encoding of requests and responses as frames |
 
 use std::sync::{Arc, Mutex};
 
@@ -22,23 +21,23 @@ mod record;
 pub(super) mod serve;
 mod stream;
 
-/// The stream's request.
+/// Path of the request that carries the stream.
 pub(super) const PATH: &str = "/raft/requests";
-/// What reads and writes objects: all else may have answers of another kind.
+/// Path prefixes of resource requests. Other routes may have responses that do not fit in a frame.
 const OBJECTS: [&str; 2] = ["/api/", "/apis/"];
-/// Bodies of at most so many bytes: larger ones would hold up those behind them.
+/// Body size limit. Larger requests would delay the ones behind them.
 const BODY_BYTES_MAX: usize = 64 << 10;
-/// A server of an older version knows no lanes; after so long it may be another one.
+/// How long to avoid the stream after a server turned out not to support it. The server may be upgraded meanwhile.
 const UNKNOWN_FOR: Duration = Duration::from_secs(60);
 
-/// The lane to one member. Opened when it is needed.
+/// The forwarding stream to one member, opened on demand.
 #[derive(Default)]
 pub(super) struct Lane {
     open: Mutex<Option<Arc<Stream>>>,
     unknown_until: Mutex<Option<Instant>>,
 }
 
-/// Whether a request may go by a lane: it is small, and so is its answer.
+/// Whether a request may use the forwarding stream: both it and its response must be small.
 fn carries(request: &Request<Bytes>) -> bool {
     let path = request.uri().path();
     matches!(
@@ -49,7 +48,8 @@ fn carries(request: &Request<Bytes>) -> bool {
 }
 
 impl Lane {
-    /// Sends a request to the member and returns its answer; nothing if it has to go another way.
+    /// Sends a request to the member and returns the response. `None` means that it must be sent as an ordinary
+    /// request.
     pub(super) async fn ask(
         &self,
         link: &Arc<Link>,
@@ -62,7 +62,7 @@ impl Lane {
             Ok(stream) => stream,
             Err(unreachable) => return Some(Err(unreachable)),
         };
-        // A head that is too large for a lane goes another way too.
+        // A request with oversized headers also falls back to an ordinary request.
         let asked = stream.ask(request)?;
         Some(asked.await)
     }
@@ -71,7 +71,7 @@ impl Lane {
         lock(&self.unknown_until).is_some_and(|until| Instant::now() < until)
     }
 
-    /// The member said that it knows no lanes.
+    /// Records that the member does not support the forwarding stream.
     fn forget(&self) {
         *lock(&self.unknown_until) = Some(Instant::now() + UNKNOWN_FOR);
     }
@@ -81,7 +81,7 @@ impl Lane {
         self.opened().is_some()
     }
 
-    /// How many requests wait for their answers.
+    /// Number of requests that are waiting for a response.
     #[cfg(test)]
     pub(super) fn waiting(&self) -> usize {
         self.opened().map_or(0, |stream| stream.waiting())
@@ -100,7 +100,7 @@ impl Lane {
             member: link.member,
             why: chain(&err),
         })?;
-        // Others may have waited for the same connection.
+        // Another caller may have opened a stream while this one waited for the connection.
         let mut open = lock(&self.open);
         let opened = open.as_ref().filter(|stream| stream.is_open());
         if let Some(stream) = opened {

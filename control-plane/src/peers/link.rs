@@ -1,5 +1,5 @@
-//! The connection to one other member: dialled until the member vanishes from the list, and a
-//! request on it that never ends, whose body is the messages for the member.
+//! The connection to one other member. It reconnects until the member leaves the list, and streams Raft messages as the
+//! body of one endless request.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,19 +22,19 @@ use super::lane::Lane;
 use super::queue::Queue;
 use super::{MEMBER, MESSAGES_PATH, chain};
 
-/// The wait after a first attempt that failed; doubled each time…
+/// Initial reconnect delay; it doubles after each failure.
 const BACK_OFF_MIN: Duration = Duration::from_millis(50);
-/// …up to this: a server that comes back is found within a second.
+/// Maximum reconnect delay, so that a restarted server is found within a second.
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
-/// A connection that lasted so long is dialled again at once: the election timeout is running.
+/// After a connection that lasted this long, reconnect immediately, because the election timeout is running.
 pub(super) const STEADY: Duration = Duration::from_secs(2);
-/// A server that joined just now may be turned away until everybody knows it; after so many times
-/// in a row it is no accident.
+/// Number of consecutive rejections after which an error is logged. A few are normal, until all servers know a new
+/// member.
 const REFUSALS: u32 = 5;
-/// What is read of the text of a refusal.
+/// Maximum number of bytes read from an error response.
 const WHY_BYTES_MAX: usize = 1024;
 
-/// The way to one member.
+/// The connections and message queue for one member.
 pub(super) struct Link {
     pub(super) own: u64,
     pub(super) member: u64,
@@ -46,23 +46,23 @@ pub(super) struct Link {
     pub(super) stop: CancellationToken,
 }
 
-/// Why messages no longer go out.
+/// Why the message stream ended.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
-    #[error("dial it")]
+    #[error("cannot connect")]
     Dial(#[from] DialError),
-    #[error("the request cannot be made")]
+    #[error("cannot build the request")]
     Request(#[source] http::Error),
-    #[error("the connection broke")]
+    #[error("the connection was lost")]
     Broken(#[source] hyper::Error),
-    #[error("it turned us away: {0}")]
+    #[error("the peer rejected this server: {0}")]
     Refused(String),
-    #[error("it ended the stream of messages with {code}: {why}")]
+    #[error("the peer ended the message stream with {code}: {why}")]
     Answered { code: StatusCode, why: String },
 }
 
 impl Link {
-    /// Keeps the connection up until the link is stopped.
+    /// Keeps the member connected until the link is stopped.
     pub(super) async fn run(&self, group: &dyn Group) {
         let kept = self.keep_connected(group);
         self.stop.run_until_cancelled(kept).await;
@@ -87,17 +87,18 @@ impl Link {
         }
     }
 
-    /// Says once that a member is not there, and once, loudly, that it does not want us.
+    /// Logs a connection failure: one warning for the first failure, one error for persistent rejection, debug
+    /// otherwise.
     fn complain(&self, ended: &Ended, failures: u32, refusals: u32) {
         let (member, address, error) = (self.member, &self.address, chain(ended));
         if refusals == REFUSALS {
-            tracing::error!(member, address, error, "another server turns this one away");
+            tracing::error!(member, address, error, "a peer keeps rejecting this server");
         } else if failures == 1 {
             tracing::warn!(
                 member,
                 address,
                 error,
-                "no connection to a server; dialling again"
+                "no connection to a server; reconnecting"
             );
         } else {
             tracing::debug!(member, address, error, "no connection to a server");
@@ -109,8 +110,7 @@ impl Link {
             Ok(connection) => connection,
             Err(err) => return err.into(),
         };
-        // Whatever still polls the body of a broken connection must not take messages from the
-        // next one.
+        // End the body when this call returns, so that a broken connection cannot consume the next one's messages.
         let over = CancellationToken::new();
         let _ends_with_this_call = over.clone().drop_guard();
         let body = messages(self.queue.clone(), over);
@@ -134,7 +134,7 @@ impl Link {
         }
     }
 
-    /// A request to the member that says who asks.
+    /// Builds a request to the member that carries this server's id.
     pub(super) fn request(
         &self,
         method: http::Method,
@@ -148,13 +148,13 @@ impl Link {
             .body(body)
     }
 
-    /// A sender on the connection for large things.
+    /// A sender on the connection for snapshots and forwarded requests.
     pub(super) async fn bulk(&self) -> Result<SendRequest<Body>, DialError> {
         self.bulk.sender(&self.tls, &self.address).await
     }
 }
 
-/// The wait before the next attempt, from the last wait and from how long the last attempt lasted.
+/// The delay before the next attempt, given the previous delay and how long the last attempt lasted.
 fn back_off(last: Duration, lasted: Duration) -> Duration {
     if lasted >= STEADY {
         return Duration::ZERO;
@@ -187,7 +187,7 @@ async fn ended_by(answered: hyper::Result<http::Response<Incoming>>) -> Ended {
     }
 }
 
-/// The text of a short answer; what can't be read is left out.
+/// The body of a short response as text; empty if it is too long or unreadable.
 pub(super) async fn text_of(body: Incoming) -> String {
     let collected = Limited::new(body, WHY_BYTES_MAX).collect().await;
     let bytes = collected.map(|whole| whole.to_bytes()).unwrap_or_default();

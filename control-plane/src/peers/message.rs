@@ -1,4 +1,4 @@
-//! Raft messages as frames of protobuf.
+//! Encodes Raft messages as protobuf frames.
 
 use bytes::BytesMut;
 use protobuf::Message as _;
@@ -7,29 +7,29 @@ use skiff_store::log::ENTRY_BYTES_MAX;
 
 use super::frame::{self, Frames, TooLong};
 
-/// Messages carry about 1 MiB of entries, or one entry that may be larger; the rest is their head.
+/// Message size limit. A message holds about 1 MiB of entries or one larger entry, plus its header.
 const BYTES_MAX: usize = ENTRY_BYTES_MAX + (2 << 20);
 
-/// Why bytes are not messages, or a message cannot become bytes.
+/// Why a message cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MessageError {
-    /// Longer than any message may be.
+    /// The message exceeds the size limit.
     #[error(transparent)]
     TooLong(#[from] TooLong),
-    /// Not a message.
-    #[error("a message cannot be read")]
+    /// The bytes are not valid protobuf.
+    #[error("malformed Raft message")]
     Malformed(#[from] protobuf::ProtobufError),
 }
 
-/// Appends a message; on failure nothing is appended.
+/// Appends a message frame. On failure `out` is left unchanged.
 ///
 /// # Errors
-/// [`MessageError`] if no receiver would take it.
+/// [`MessageError`] if the message is too large or cannot be encoded.
 pub(super) fn append(message: &Message, out: &mut Vec<u8>) -> Result<(), MessageError> {
     frame::append(out, BYTES_MAX, |out| Ok(message.write_to_vec(out)?))
 }
 
-/// Takes bytes however they were cut, and gives messages.
+/// Decodes messages from a byte stream received in chunks of any size.
 #[derive(Debug)]
 pub(super) struct Decoder(Frames);
 
@@ -44,10 +44,10 @@ impl Decoder {
         self.0.push(bytes);
     }
 
-    /// The next message, if all of it is there.
+    /// Returns the next message if it is complete.
     ///
     /// # Errors
-    /// [`MessageError`]; the stream cannot be read on.
+    /// [`MessageError`]; the rest of the stream is then unreadable.
     pub(super) fn next(&mut self) -> Result<Option<Message>, MessageError> {
         let Some(frame) = self.0.next()? else {
             return Ok(None);
@@ -55,7 +55,7 @@ impl Decoder {
         Ok(Some(Message::parse_from_bytes(&frame)?))
     }
 
-    /// What came after the last message that was taken.
+    /// The buffered bytes after the last message that was returned.
     pub(super) fn into_rest(self) -> BytesMut {
         self.0.into_rest()
     }

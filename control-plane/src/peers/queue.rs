@@ -1,4 +1,4 @@
-//! What waits for one member: bounded, and taken in batches by whoever writes to its connection.
+//! The bounded queue of outgoing Raft messages for one member. The connection drains it in batches.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,15 +9,15 @@ use tokio::sync::Notify;
 
 use super::message;
 
-/// Messages that wait for one member; more are dropped, raft sends again.
+/// Maximum number of queued messages. Further ones are dropped, and Raft resends them.
 const COUNT_MAX: usize = 4096;
-/// Bytes of entries that wait for one member. A slow link must not eat the leader's memory, and
-/// more than its inbox takes at once is of no use to anybody.
+/// Maximum bytes of queued entries. This keeps a slow link from exhausting the leader's memory, and the receiver could
+/// not accept more at once anyway.
 const BYTES_MAX: usize = 32 << 20;
-/// Bytes written at once: what waits goes together, and a heartbeat is not kept behind more.
+/// Maximum size of one batch, which limits how long a heartbeat waits behind entries.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Messages for one member, and at most one snapshot.
+/// Outgoing messages for one member, and at most one snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
@@ -34,10 +34,10 @@ struct Waiting {
 }
 
 impl Queue {
-    /// Takes a message, or drops it if there is no room. Never waits.
+    /// Queues a message, or drops it if the queue is full. Never waits.
     pub(super) fn push(&self, message: Message) {
         if message.get_msg_type() == MessageType::MsgSnapshot {
-            // Raft waits for word of one snapshot per member: of two, the newer one counts.
+            // Raft tracks only one snapshot per member, so a newer one replaces the older.
             self.lock().snapshot = Some(message);
             self.announced.notify_one();
             return;
@@ -50,7 +50,7 @@ impl Queue {
         }
     }
 
-    /// Waits for messages and gives those that are there, encoded, up to about 1 MiB.
+    /// Waits for messages and returns an encoded batch of up to about 1 MiB.
     pub(super) async fn batch(&self) -> Bytes {
         loop {
             let batch = self.lock().pop();
@@ -61,7 +61,7 @@ impl Queue {
         }
     }
 
-    /// Waits until messages were dropped.
+    /// Waits until a message has been dropped because the queue was full.
     pub(super) async fn overflowed(&self) {
         self.overflowed.notified().await;
     }
@@ -76,17 +76,17 @@ impl Queue {
         }
     }
 
-    /// The announced snapshot, if there is one.
+    /// Removes and returns the pending snapshot message, if any.
     pub(super) fn take_snapshot(&self) -> Option<Message> {
         self.lock().snapshot.take()
     }
 
-    /// Whether a snapshot waits.
+    /// Whether a snapshot message is pending.
     pub(super) fn has_snapshot(&self) -> bool {
         self.lock().snapshot.is_some()
     }
 
-    /// Forgets the messages: the member was not reached, and raft sends anew.
+    /// Drops all queued messages after a connection failure. Raft resends them.
     pub(super) fn clear(&self) {
         let mut waiting = self.lock();
         let messages = std::mem::take(&mut waiting.messages);
@@ -103,7 +103,7 @@ impl Queue {
 impl Waiting {
     fn push(&mut self, message: Message) -> bool {
         let bytes = entry_bytes(&message);
-        // What carries no entries is small, and elections hang on it.
+        // Messages without entries are exempt from the byte limit: they are small, and elections depend on them.
         let fits = bytes == 0 || self.bytes + bytes <= BYTES_MAX;
         if !fits || self.messages.len() >= COUNT_MAX {
             return false;
@@ -135,15 +135,15 @@ fn encode(batch: &[Message]) -> Bytes {
     let mut out = Vec::with_capacity(bytes + 64 * batch.len());
     for message in batch {
         if let Err(err) = message::append(message, &mut out) {
-            tracing::error!(error = %err, to = message.to, "a message was not sent");
+            tracing::error!(error = %err, to = message.to, "cannot encode a Raft message");
         }
     }
     out.into()
 }
 
-/// The bytes of a message's entries; 0 if it has none.
+/// The size of a message's entries; 0 if it has none.
 fn entry_bytes(message: &Message) -> usize {
-    /// What an entry takes beside its data.
+    /// Estimated overhead of an entry in addition to its data.
     const HEAD: usize = 32;
     let entries = message.entries.iter();
     entries.map(|entry| entry.data.len() + HEAD).sum()

@@ -1,5 +1,5 @@
-//! Sending snapshots: a member that is too far behind gets the whole state, in frames, at the speed
-//! at which it takes them; a stream that broke goes on where the member stands.
+//! Sends snapshots. A member that is too far behind receives the whole state in frames, as fast as it reads them. An
+//! interrupted transfer resumes after the last frame that the member received.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -18,47 +18,47 @@ use super::message::{self, MessageError};
 use super::{DialError, SNAPSHOT_PATH, chain};
 use crate::progress::Progress;
 
-/// Snapshots sent at the same time, in all: each takes a share of the leader's CPU and network.
+/// Maximum number of concurrent transfers over all members. Each uses the leader's CPU and network.
 pub(super) const AT_ONCE: usize = 2;
-/// How often a broken stream is taken up again before raft is told that it failed.
+/// Attempts at a transfer before the failure is reported to Raft.
 const TRIES: u32 = 8;
-/// The wait before it is taken up again.
+/// Delay before an interrupted transfer is resumed.
 const AGAIN: Duration = Duration::from_millis(500);
-/// The first wait after one that failed, before raft may take another; doubled each time…
+/// Initial delay after a failed snapshot, before Raft may start another. It doubles after each failure.
 const FAILED_MIN: Duration = Duration::from_secs(1);
-/// …up to this: the whole state is no small thing to send for nothing.
+/// Maximum of that delay. Sending the whole state in vain is expensive.
 const FAILED_MAX: Duration = Duration::from_secs(60);
-/// How long a snapshot may make no progress. After the last frame, the member builds its state in this time.
+/// Timeout for a transfer without progress. It includes the time that the member needs to build its state after the
+/// last frame.
 const IDLE_MAX: Duration = Duration::from_secs(900);
 
-/// Why a snapshot did not arrive.
+/// Why a snapshot transfer failed.
 #[derive(Debug, thiserror::Error)]
 enum SendError {
-    #[error("dial it")]
+    #[error("cannot connect")]
     Dial(#[from] DialError),
-    #[error("the connection broke")]
+    #[error("the connection was lost")]
     Broken(#[from] hyper::Error),
-    #[error("the request cannot be made")]
+    #[error("cannot build the request")]
     Request(#[from] http::Error),
-    #[error("the message cannot be written")]
+    #[error("cannot encode the snapshot's message")]
     Frame(#[from] MessageError),
-    #[error("the frames could not be made")]
+    #[error("cannot encode the snapshot's frames")]
     Frames(#[source] tokio::task::JoinError),
-    #[error("it answered {code}: {why}")]
+    #[error("the peer returned {code}: {why}")]
     Answered { code: StatusCode, why: String },
 }
 
-/// What became of a snapshot.
+/// The outcome of a snapshot transfer.
 enum End {
     Arrived,
-    /// Another one takes its place.
+    /// A newer snapshot replaces this one.
     Superseded,
     Failed,
 }
 
 impl SendError {
-    /// Whether the stream may go on where it stands. Another place than we thought, or no room
-    /// just now, is no reason to give up.
+    /// Whether the transfer can be resumed. That includes a wrong resume position (409) and a busy receiver (503).
     fn may_go_on(&self) -> bool {
         match self {
             Self::Dial(_) | Self::Broken(_) => true,
@@ -74,7 +74,7 @@ impl SendError {
 }
 
 impl Link {
-    /// Sends the snapshots that raft announces, one after the other, and tells what became of each.
+    /// Sends the snapshots that Raft requests, one at a time, and reports each outcome to Raft.
     pub(super) async fn run_snapshots(&self, group: &dyn Group, at_once: &Semaphore) {
         let mut wait = FAILED_MIN;
         while let Some(message) = self.stop.run_until_cancelled(self.queue.snapshot()).await {
@@ -86,7 +86,7 @@ impl Link {
                 drop(turn);
                 let end = sent.unwrap_or(End::Failed);
                 if matches!(end, End::Failed) {
-                    // Raft sends it nothing else meanwhile, and takes the next one at once.
+                    // Delay the failure report, because Raft starts the next snapshot as soon as it gets it.
                     tokio::time::sleep(wait).await;
                     wait = (wait * 2).min(FAILED_MAX);
                 } else {
@@ -109,14 +109,14 @@ impl Link {
             tracing::warn!(
                 member,
                 index,
-                "a snapshot is no longer kept; raft takes another"
+                "the snapshot is no longer available; Raft will create another"
             );
             return End::Superseded;
         };
         for attempt in 1..=TRIES {
             let err = match self.attempt(&message, &snapshot, progress.clone()).await {
                 Ok(()) => {
-                    tracing::info!(member, index, "a server took a snapshot");
+                    tracing::info!(member, index, "a server installed a snapshot");
                     return End::Arrived;
                 }
                 Err(err) => err,
@@ -126,10 +126,16 @@ impl Link {
                 return End::Superseded;
             }
             if !err.may_go_on() || attempt == TRIES {
-                tracing::warn!(member, index, error, "a server did not take a snapshot");
+                tracing::warn!(member, index, error, "cannot send a snapshot to a server");
                 return End::Failed;
             }
-            tracing::debug!(member, index, error, attempt, "a snapshot goes on soon");
+            tracing::debug!(
+                member,
+                index,
+                error,
+                attempt,
+                "snapshot transfer interrupted; will resume"
+            );
             tokio::time::sleep(AGAIN).await;
         }
         End::Failed
@@ -150,7 +156,7 @@ impl Link {
         let rest = rest.inspect(move |frame| progress.add(frame.len()));
         let pieces = std::iter::once(Bytes::from(head)).chain(rest);
         let body = Body::from_stream(stream::unfold(pieces, |mut pieces| async move {
-            // Making a frame is work; others may run in between.
+            // Encoding a frame takes CPU time, so let other tasks run in between.
             tokio::task::yield_now().await;
             Some((Ok::<_, Infallible>(pieces.next()?), pieces))
         }));
@@ -166,7 +172,7 @@ impl Link {
         }
     }
 
-    /// How many frames the member has from an earlier attempt; nothing if it has the whole state.
+    /// Asks how many frames the member has from an earlier attempt; `None` if it no longer needs the snapshot.
     async fn frames_there(&self, message: &Message) -> Result<Option<u64>, SendError> {
         let metadata = message.get_snapshot().get_metadata();
         let path = format!(
@@ -185,8 +191,7 @@ impl Link {
     }
 }
 
-/// The frames behind those that are there already. Making frames only to leave them out is work
-/// without a pause, so it is done where nobody waits.
+/// The frames after the first `there`. Skipped frames must still be encoded, so that runs on a blocking thread.
 async fn frames_from(
     snapshot: &StateAt,
     there: u64,

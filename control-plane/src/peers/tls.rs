@@ -1,13 +1,13 @@
-//! The dialling side of TLS between servers.
+//! Client-side TLS for connections between servers.
 
 use crate::listener::TlsError;
 use crate::pki::Pki;
 
-/// Trusts the cluster's CA and shows this server's certificate. Only servers' certificates may be
-/// used by a server, so whoever answers is one, and has the name that was dialled.
+/// A TLS configuration that trusts the cluster's CA and presents this server's certificate. Only servers have
+/// certificates that are valid for server authentication, so a verified peer is a server with the dialed name.
 ///
 /// # Errors
-/// [`TlsError`] if the PKI's files do not fit together.
+/// [`TlsError`] if the keys and certificates do not match.
 pub fn tls_config(pki: &Pki) -> Result<rustls::ClientConfig, TlsError> {
     pki.client_tls().map_err(TlsError::Certificate)
 }

@@ -1,5 +1,5 @@
-//! The CAs that a server has: one, or two while one takes the place of the other. What follows from a stage
-//! of the [`succession`](crate::succession) is decided here.
+//! A server's CAs: one, or two during a CA rotation. Derives the serving, signing and trusted CAs from the stage of the
+//! [`succession`](crate::succession).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use super::kept::Kept;
 use super::{PkiError, certificate, sha256_hex};
 use crate::succession::{Stage, Succession};
 
-/// The CAs of a server at some moment.
+/// An immutable snapshot of a server's CAs.
 #[derive(Debug)]
 pub(crate) struct Authorities {
-    /// The step of the succession that the server has followed to.
+    /// The CA rotation step that this server has reached.
     step: u64,
     shown: Arc<Ca>,
     next: Option<Arc<Ca>>,
     old: Option<Old>,
 }
 
-/// A CA that was replaced and is still trusted. Nobody needs its key any more.
+/// A replaced CA that is still trusted. Its key is no longer needed.
 #[derive(Clone, Debug)]
 struct Old {
     pem: String,
@@ -31,7 +31,7 @@ struct Old {
 }
 
 impl Authorities {
-    /// The CAs as the files have them; `dir` is where, for people.
+    /// Builds the CAs from the stored files. `dir` is used in error messages.
     pub(super) fn new(shown: Ca, kept: Kept, dir: &Path) -> Result<Self, PkiError> {
         let next = kept.next.map(|pair| Ca::read(pair, dir)).transpose()?;
         let old = kept.old.map(|pem| Old::read(pem, dir)).transpose()?;
@@ -43,7 +43,7 @@ impl Authorities {
         })
     }
 
-    /// What the files have to say.
+    /// The CAs in their on-disk form.
     pub(super) fn kept(&self) -> Kept {
         Kept {
             step: self.step,
@@ -53,45 +53,45 @@ impl Authorities {
         }
     }
 
-    /// Up to which step of the succession the server has followed.
+    /// The CA rotation step that this server has reached.
     pub(crate) const fn step(&self) -> u64 {
         self.step
     }
 
-    /// The CA of the certificates that servers show. Join tokens carry its hash.
+    /// The serving CA, which signs the servers' certificates. Join tokens contain its hash.
     pub(crate) fn shown(&self) -> &Ca {
         &self.shown
     }
 
-    /// The CA that signs the certificates of clients.
+    /// The CA that signs client certificates.
     pub(crate) fn signing(&self) -> &Ca {
         self.next.as_ref().unwrap_or(&self.shown)
     }
 
-    /// The CA that was introduced and that no server shows yet: its certificate and its key.
+    /// The certificate and key of the new CA, while it is introduced but not yet used by servers.
     pub(crate) fn introduced(&self) -> Option<Pair> {
         self.next.as_deref().map(pair)
     }
 
-    /// Whoever is signed by one of these is trusted; the one that signs comes first.
+    /// All trusted CAs, the signing CA first.
     fn trusted(&self) -> impl Iterator<Item = (&str, &CertificateDer<'static>)> {
         let with_key = self.next.iter().chain([&self.shown]);
         let old = self.old.iter().map(|old| (old.pem.as_str(), &old.der));
         with_key.map(|ca| (ca.pem(), ca.der())).chain(old)
     }
 
-    /// The certificates of all trusted CAs in PEM, the one that signs first.
+    /// The PEM certificates of all trusted CAs, the signing CA first.
     pub(crate) fn bundle(&self) -> String {
         let texts = self.trusted().map(|(pem, _)| pem.trim_end());
         texts.flat_map(|pem| [pem, "\n"]).collect()
     }
 
-    /// Their SHA-256 in hex, in the same order: agents compare them with what they have.
+    /// Hex SHA-256 hashes of the trusted CAs, the signing CA first. Agents compare them with their own.
     pub(crate) fn hashes(&self) -> Vec<String> {
         self.trusted().map(|(_, der)| sha256_hex(der)).collect()
     }
 
-    /// Their public keys, for tokens.
+    /// Public keys of the trusted CAs, for verifying tokens.
     pub(crate) fn public_keys(&self) -> impl Iterator<Item = Vec<u8>> {
         self.trusted()
             .filter_map(|(_, der)| certificate::public_key(der))
@@ -106,17 +106,17 @@ impl Authorities {
         Ok(roots)
     }
 
-    /// Whether a certificate with this issuer is one of a trusted CA. Its signature was verified before: no
-    /// two CAs have the same name.
+    /// Whether `issuer` is the name of a trusted CA. Comparing names is enough, because CA names are unique and the
+    /// signature was verified earlier.
     pub(crate) fn trusts(&self, issuer: &[u8]) -> bool {
         self.trusted()
             .any(|(_, der)| certificate::subject(der).as_deref() == Some(issuer))
     }
 
-    /// The CAs after a step of the succession; `None` if the server has come that far already.
+    /// The CAs after the rotation step `to`; `None` if this server has already reached it.
     ///
     /// # Errors
-    /// [`PkiError::Left`] if the server lacks the key that it needs for this.
+    /// [`PkiError::Left`] if this server lacks the new CA's key.
     pub(super) fn follow(&self, to: &Succession, dir: &Path) -> Result<Option<Self>, PkiError> {
         if to.step <= self.step {
             return Ok(None);
@@ -140,7 +140,7 @@ impl Authorities {
         }))
     }
 
-    /// The CA with this certificate, of which the server has the key.
+    /// Finds the CA with this certificate among those whose key this server has.
     fn with_key(&self, pem: &str, dir: &Path) -> Result<Arc<Ca>, PkiError> {
         let wanted = certificate::first(pem, dir)?;
         let mut all = self.next.iter().chain([&self.shown]);

@@ -1,4 +1,4 @@
-//! A certificate authority: its certificate, its key, and what it signs for whom.
+//! A certificate authority: creates the CA, and signs server certificates, client certificates and tokens.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -18,22 +18,22 @@ use super::files::{Pair, belong_together};
 use super::{PkiError, ServerNames, sha256_hex};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
-/// Replacing a CA takes an administrator, so it lives long.
+/// Lifetime of a CA. It is long because rotating a CA requires an administrator.
 const CA_LIFE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// The server's and the administrator's; renewed in their last third.
+/// Lifetime of server and admin certificates. They are renewed in the last third of it.
 pub(super) const SERVER_LIFE: Duration = Duration::from_secs(365 * 24 * 3600);
-/// A node's; agents renew at two thirds. A machine that is off for a month comes back by itself;
-/// whoever should not is locked out by deleting the Node, not by the end of this.
+/// Lifetime of a node certificate. Agents renew after two thirds of it, so a machine can be off for a month and still
+/// reconnect. Access is revoked by deleting the Node, not by expiry.
 pub const NODE_LIFE: Duration = Duration::from_secs(90 * 24 * 3600);
 
-/// A CA with its key.
+/// A CA certificate with its private key.
 pub(crate) struct Ca {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
     der: CertificateDer<'static>,
 }
 
-/// Never shows the key.
+/// Prints only the certificate's hash, never the key.
 impl std::fmt::Debug for Ca {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Ca({})", self.hash())
@@ -41,10 +41,10 @@ impl std::fmt::Debug for Ca {
 }
 
 impl Ca {
-    /// Makes the certificate and the key of a new CA. No two have the same name: OpenSSL finds the CA of a
-    /// certificate by name alone.
+    /// Generates the certificate and key of a new CA. Each CA gets a unique name, because OpenSSL looks up a
+    /// certificate's issuer by name alone.
     pub(crate) fn make() -> Result<Pair, PkiError> {
-        let key = KeyPair::generate().map_err(certificate("make the CA's key"))?;
+        let key = KeyPair::generate().map_err(certificate("generate the CA's key"))?;
         let hash = sha256_hex(&key.subject_public_key_info());
         let name = format!("skiff-ca-{}", hash.get(..8).unwrap_or_default());
         let mut params = base_params(&name, CA_LIFE)?;
@@ -56,7 +56,7 @@ impl Ca {
         Ok((cert.pem(), key.serialize_pem()))
     }
 
-    /// Reads a CA; `path` is where its certificate came from, for people.
+    /// Parses a CA. `path` is the certificate's file, used in error messages.
     pub(super) fn read((pem, key): Pair, path: &Path) -> Result<Self, PkiError> {
         let der = first(&pem, path)?;
         if !belong_together(&pem, &key) {
@@ -67,27 +67,27 @@ impl Ca {
         Ok(Self { issuer, pem, der })
     }
 
-    /// Its certificate in PEM.
+    /// The CA's certificate in PEM.
     pub(crate) fn pem(&self) -> &str {
         &self.pem
     }
 
-    /// Its certificate.
+    /// The CA's certificate in DER.
     pub(super) const fn der(&self) -> &CertificateDer<'static> {
         &self.der
     }
 
-    /// Its private key in PEM: whoever has it can be anybody.
+    /// The CA's private key in PEM. It grants full access to the cluster.
     pub(crate) fn key_pem(&self) -> String {
         self.issuer.key().serialize_pem()
     }
 
-    /// The SHA-256 of its certificate, in hex.
+    /// Hex SHA-256 of the CA's certificate.
     pub(crate) fn hash(&self) -> String {
         sha256_hex(&self.der)
     }
 
-    /// Signs a token with ES256. No certificate begins like a token, so one key serves both.
+    /// Signs a token with ES256. Using the CA's key is safe, because a token's signed bytes can never be a certificate.
     pub(crate) fn sign_token(&self, message: &[u8]) -> Option<Signature> {
         let random = SystemRandom::new();
         let key = EcdsaKeyPair::from_pkcs8(
@@ -98,17 +98,17 @@ impl Ca {
         key.ok()?.sign(&random, message).ok()
     }
 
-    /// When its time is over.
+    /// When the CA expires.
     pub(crate) fn end(&self) -> Option<Millis> {
         end(&self.der)
     }
 
-    /// A new key and certificate for a server.
+    /// Issues a new key and certificate for a server.
     pub(super) fn issue_server(&self, names: &ServerNames) -> Result<Pair, PkiError> {
         self.issue(server_params(names)?)
     }
 
-    /// A new key and certificate for a client.
+    /// Issues a new key and certificate for a client.
     pub(crate) fn issue_client(
         &self,
         user: &str,
@@ -119,14 +119,14 @@ impl Ca {
     }
 
     fn issue(&self, params: CertificateParams) -> Result<Pair, PkiError> {
-        let key = KeyPair::generate().map_err(certificate("make a key"))?;
+        let key = KeyPair::generate().map_err(certificate("generate a key"))?;
         let cert = params
             .signed_by(&key, &self.issuer)
             .map_err(certificate("sign a certificate"))?;
         Ok((cert.pem(), key.serialize_pem()))
     }
 
-    /// A certificate in PEM for a client and the key of a request. Of the request only the key is believed.
+    /// Issues a PEM client certificate for the key in a signing request. Everything else in the request is ignored.
     pub(crate) fn sign_client(
         &self,
         csr_pem: &str,
@@ -143,7 +143,7 @@ impl Ca {
     }
 }
 
-/// The public key that a certificate request is for, in DER, its algorithm included.
+/// The DER-encoded public key of a certificate signing request, including its algorithm.
 ///
 /// # Errors
 /// If the request is not a well-formed, self-signed PKCS #10 request.
@@ -157,13 +157,13 @@ fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, PkiErr
 }
 
 fn base_params(common_name: &str, life: Duration) -> Result<CertificateParams, PkiError> {
-    let mut params =
-        CertificateParams::new(Vec::<String>::new()).map_err(certificate("name a certificate"))?;
+    let mut params = CertificateParams::new(Vec::<String>::new())
+        .map_err(certificate("set a certificate's names"))?;
     params.distinguished_name = DistinguishedName::new();
     params
         .distinguished_name
         .push(DnType::CommonName, common_name);
-    // A machine whose clock is behind must be able to join all the same.
+    // Backdate by a day, so that a machine with a slow clock can still join.
     let now = SystemTime::now();
     params.not_before = (now - DAY).into();
     params.not_after = (now + life).into();
@@ -178,7 +178,7 @@ fn server_params(names: &ServerNames) -> Result<CertificateParams, PkiError> {
         .chain(names.ips.iter().map(ToString::to_string));
     let mut params = base_params("skiff-server", SERVER_LIFE)?;
     let named = CertificateParams::new(texts.collect::<Vec<_>>())
-        .map_err(certificate("name the server's certificate"))?;
+        .map_err(certificate("set the server certificate's names"))?;
     params.subject_alt_names = named.subject_alt_names;
     params.extended_key_usages = vec![
         ExtendedKeyUsagePurpose::ServerAuth,

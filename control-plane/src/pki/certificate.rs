@@ -1,4 +1,4 @@
-//! What certificates say: whether one can still be used, and for what.
+//! Inspects X.509 certificates: issuer, validity period, names and public key.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -13,26 +13,26 @@ use x509_parser::extensions::GeneralName;
 use super::ca::Ca;
 use super::{PkiError, ServerNames};
 
-/// The first certificate of a PEM text, which came from `path`.
+/// Parses the first certificate in `pem`. `path` is used in the error message.
 pub(super) fn first(pem: &str, path: &Path) -> Result<CertificateDer<'static>, PkiError> {
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| PkiError::NoCertificate {
         path: path.to_owned(),
     })
 }
 
-/// The subject of a certificate, as the certificates name it that it has signed.
+/// The raw subject of a certificate, as it appears in the issuer field of the certificates that it signs.
 pub(super) fn subject(der: &[u8]) -> Option<Vec<u8>> {
     let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
     Some(cert.subject().as_raw().to_vec())
 }
 
-/// Whether a certificate is of this CA, by its name.
+/// Whether the certificate's issuer name is this CA's name. Does not verify the signature.
 pub(super) fn is_issued_by(pem: &str, ca: &Ca) -> bool {
     let name = subject(ca.der());
     holds(pem, |cert| name.as_deref() == Some(cert.issuer().as_raw()))
 }
 
-/// When a certificate's time is over.
+/// When a certificate expires.
 pub(crate) fn end(der: &[u8]) -> Option<Millis> {
     let (_, cert) = x509_parser::parse_x509_certificate(der).ok()?;
     Some(Millis(
@@ -40,7 +40,7 @@ pub(crate) fn end(der: &[u8]) -> Option<Millis> {
     ))
 }
 
-/// Whether a certificate has more than a third of its life before it.
+/// Whether a certificate is valid and has more than a third of its lifetime left.
 pub(super) fn is_fresh(pem: &str, now: SystemTime) -> bool {
     let now = now
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -56,7 +56,7 @@ pub(super) fn is_fresh(pem: &str, now: SystemTime) -> bool {
     })
 }
 
-/// Whether a server's certificate is good for all these names.
+/// Whether a server's certificate is valid for all these names.
 pub(super) fn covers(pem: &str, names: &ServerNames) -> bool {
     holds(pem, |cert| {
         let Ok(Some(listed)) = cert.subject_alternative_name() else {
@@ -80,7 +80,7 @@ pub(super) fn covers(pem: &str, names: &ServerNames) -> bool {
     })
 }
 
-/// Whether something is true of a certificate; of a text that is none, nothing is.
+/// Applies a predicate to a PEM certificate; `false` if it cannot be parsed.
 fn holds(pem: &str, is_so: impl FnOnce(&X509Certificate<'_>) -> bool) -> bool {
     let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else {
         return false;

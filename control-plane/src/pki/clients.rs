@@ -1,6 +1,5 @@
-//! Which client certificates TLS lets through: those of our CA, also when their time is over. Who
-//! comes with an expired one is then told so in words, which a broken handshake can't do, and gets
-//! nothing else.
+//! A client certificate verifier that accepts expired certificates from the cluster's CA. The listener then rejects
+//! every request with an explicit message, which a failed handshake could not deliver.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-/// Verifies all that `inner` verifies but the end of the certificate's life.
+/// Wraps a verifier and skips only its expiry check.
 #[derive(Debug)]
 pub(crate) struct AlsoExpired(pub(crate) Arc<dyn ClientCertVerifier>);
 

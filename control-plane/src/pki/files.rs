@@ -1,4 +1,4 @@
-//! Keys and certificates as files: written whole or not at all, keys readable by the owner only.
+//! Loads and stores keys and certificates. Files are written atomically, and keys are readable only by their owner.
 
 use std::fs;
 use std::path::Path;
@@ -13,8 +13,8 @@ use super::{KUBECONFIG, PkiError};
 /// A certificate and its key, both in PEM.
 pub(super) type Pair = (String, String);
 
-/// Loads the cluster's CA, or makes one if nothing was signed here yet. One that is lost is never
-/// replaced: that would lock everybody out who has a certificate.
+/// Loads the cluster's CA, or creates one if this data directory has never had one. A lost CA is never replaced,
+/// because that would invalidate all certificates.
 pub(super) fn load_or_make_ca(
     dir: &Path,
     make: impl FnOnce() -> Result<Pair, PkiError>,
@@ -22,7 +22,7 @@ pub(super) fn load_or_make_ca(
     if let Some(pair) = load(dir, "ca")? {
         return Ok(pair);
     }
-    // The kubeconfig outlasts the loss of the whole directory.
+    // The kubeconfig is outside `pki/`, so it reveals an earlier CA even if that whole directory was lost.
     let signed = [dir.join("server.crt"), dir.with_file_name(KUBECONFIG)];
     if signed.iter().any(|file| file.exists()) {
         let files = ["ca.crt", "ca.key"].map(|file| dir.join(file));
@@ -32,13 +32,13 @@ pub(super) fn load_or_make_ca(
         });
     }
     let pair = make_pair(dir, "ca", make)?;
-    // Nothing that it signs may outlast it in a power cut.
+    // Make the CA durable before it signs anything, in case of a power failure.
     sync_dir(dir)?;
     Ok(pair)
 }
 
-/// Loads `NAME.crt` and `NAME.key`, or makes both if they are missing, not `usable`, or of two
-/// different pairs: a server that is killed may have replaced only one of them.
+/// Loads `NAME.crt` and `NAME.key`, or creates both if they are missing, not `usable`, or mismatched. They can be
+/// mismatched if the server was killed between writing them.
 pub(super) fn load_or_make(
     dir: &Path,
     name: &str,
@@ -74,7 +74,7 @@ fn make_pair(
     Ok((cert, key))
 }
 
-/// Whether a certificate is for the public half of a key.
+/// Whether the certificate's public key matches the private key.
 pub(super) fn belong_together(cert: &str, key: &str) -> bool {
     let (Ok(der), Ok(key)) = (
         CertificateDer::from_pem_slice(cert.as_bytes()),

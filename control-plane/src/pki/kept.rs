@@ -1,5 +1,5 @@
-//! What a server keeps of its CAs beside `ca.crt` and `ca.key`, in one file: so a server that is killed while
-//! one CA takes the place of another has either the old ones or the new ones.
+//! The CA rotation state on disk, in addition to `ca.crt` and `ca.key`. It is a single file, so a server that is killed
+//! during a rotation step has either all old or all new CAs.
 
 use std::path::Path;
 
@@ -9,27 +9,27 @@ use skiff_store::private::{FileError, sync_dir, write_secret};
 use super::PkiError;
 use super::files::{self, Pair};
 
-/// The name of the file.
+/// File name of the rotation state.
 const FILE: &str = "succession.json";
 
-/// The content of the file. Certificates and keys are PEM.
+/// The content of the rotation state file. Certificates and keys are in PEM.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Kept {
-    /// The step of the succession that the server has followed to.
+    /// The CA rotation step that this server has reached.
     pub(super) step: u64,
-    /// What `ca.crt` and `ca.key` must hold; nothing if they do.
+    /// The serving CA, until it has been copied to `ca.crt` and `ca.key`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) shown: Option<Pair>,
-    /// The CA that takes the place of that.
+    /// The new CA that will replace the serving CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) next: Option<Pair>,
-    /// The certificate of the CA that was replaced and is still trusted.
+    /// The certificate of the replaced CA, while it is still trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) old: Option<String>,
 }
 
 impl Kept {
-    /// Reads the file, and finishes what a server was killed in.
+    /// Reads the file, and completes a `save` that was interrupted.
     pub(super) fn load(dir: &Path) -> Result<Self, PkiError> {
         let path = dir.join(FILE);
         if !path.exists() {
@@ -44,13 +44,13 @@ impl Kept {
         Ok(kept)
     }
 
-    /// Writes everything down; it is durable when this returns.
+    /// Durably writes the rotation state, `ca.crt` and `ca.key`.
     pub(super) fn save(mut self, dir: &Path) -> Result<(), PkiError> {
         self.write(dir)?;
         self.put_in_place(dir)
     }
 
-    /// Makes `ca.crt` and `ca.key` what they must be, and forgets the copy.
+    /// Writes the serving CA to `ca.crt` and `ca.key`, then removes it from the state file.
     fn put_in_place(&mut self, dir: &Path) -> Result<(), PkiError> {
         if let Some((cert, key)) = self.shown.take() {
             write_secret(&dir.join("ca.key"), key.as_bytes())?;
@@ -61,7 +61,7 @@ impl Kept {
     }
 
     fn write(&self, dir: &Path) -> Result<(), PkiError> {
-        // A struct of plain texts and numbers always serialises.
+        // The struct holds only strings and numbers, so serialization cannot fail.
         let text = serde_json::to_vec(self).unwrap_or_default();
         write_secret(&dir.join(FILE), &text)?;
         Ok(sync_dir(dir)?)

@@ -1,4 +1,4 @@
-//! A user's kubeconfig, for kubectl and for Skiff's own CLI.
+//! Renders a user's kubeconfig, for kubectl and for Skiff's CLI.
 
 use std::fmt::Write as _;
 
@@ -7,21 +7,19 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
-/// The extension with the URLs of all servers: kubectl passes over it, Skiff's client goes to
-/// another of them when one is lost.
+/// Name of the extension that lists all servers' URLs. kubectl ignores it; Skiff's client uses it for failover.
 const SERVERS: &str = "skiff.io/servers";
 
-/// What comes before the numbers of a P-256 key in PKCS #8, as `ring` writes it. The private number has 32
-/// bytes.
+/// DER prefix of a P-256 key in PKCS #8, as written by `ring`. The 32-byte private key follows it.
 const PKCS8: &[u8] =
     b"\x30\x81\x87\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\
                        \x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x6d\x30\x6b\x02\x01\x01\x04\x20";
-/// The same in SEC 1 (RFC 5915).
+/// DER prefix of a P-256 key in SEC 1 (RFC 5915).
 const SEC1: &[u8] = b"\x30\x77\x02\x01\x01\x04\x20";
-/// The name of the curve, which SEC 1 has between the private and the public number.
+/// The curve identifier, which SEC 1 puts between the private and the public key.
 const CURVE: &[u8] = b"\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
 
-/// Renders the file; `servers` are all servers of the cluster.
+/// Renders the kubeconfig. `servers` lists all servers of the cluster.
 pub(crate) fn render(
     user: &str,
     server: &str,
@@ -33,7 +31,7 @@ pub(crate) fn render(
     let key = sec1(key).unwrap_or_else(|| key.to_owned());
     let [ca, cert, key] = [ca, cert, &key].map(|pem| STANDARD.encode(pem));
     let extension = extension(servers);
-    // JSON quotes a name as YAML reads it.
+    // A JSON string is also a valid quoted YAML string.
     let user = serde_json::Value::from(user);
     format!(
         "apiVersion: v1
@@ -67,14 +65,14 @@ fn extension(servers: &[String]) -> String {
     text.push_str(SERVERS);
     text.push_str("\n      extension:\n        servers:\n");
     for server in servers {
-        // Writing to a String cannot fail. Quoted: an address may begin with a bracket.
+        // Writing to a String cannot fail. The URL is quoted because an IPv6 address contains brackets.
         _ = writeln!(text, "        - \"{server}\"");
     }
     text
 }
 
-/// A P-256 key with the header `EC PRIVATE KEY`. Java clients take `PRIVATE KEY` for an RSA key. `None` for keys of
-/// another form.
+/// Converts a P-256 key to SEC 1 (`EC PRIVATE KEY`), because Java clients assume that `PRIVATE KEY` is RSA. Returns
+/// `None` for other keys.
 fn sec1(pem: &str) -> Option<String> {
     let key = PrivatePkcs8KeyDer::from_pem_slice(pem.as_bytes()).ok()?;
     let numbers = key.secret_pkcs8_der().strip_prefix(PKCS8)?;

@@ -1,5 +1,5 @@
-//! Which CAs a data directory belongs to. It is recorded outside `pki/`, so that a CA copied in from
-//! another cluster is noticed before anything is signed with it.
+//! Records which CAs a data directory belongs to. The record is kept outside `pki/`, so that a CA copied in from
+//! another cluster is detected before it signs anything.
 
 use std::fs;
 use std::path::Path;
@@ -13,7 +13,7 @@ use skiff_store::private::write_secret;
 
 use super::{Authorities, KUBECONFIG, PkiError, sha256_hex};
 
-/// The name of the file, in the data directory.
+/// File name of the record, in the data directory.
 const FILE: &str = "trusted-cas.json";
 
 /// The CAs that were trusted at a step of the CA rotation.
@@ -33,19 +33,19 @@ pub(super) fn save(pki: &Path, authorities: &Authorities) -> Result<(), PkiError
     let (step, sha256) = (authorities.step(), authorities.hashes());
     let pinned = Pinned { step, sha256 };
     if load(pki).as_ref() != Some(&pinned) {
-        // Numbers and strings always serialise.
+        // Serializing numbers and strings cannot fail.
         let text = serde_json::to_vec(&pinned).unwrap_or_default();
         write_secret(&pki.with_file_name(FILE), &text)?;
     }
     Ok(())
 }
 
-/// Refuses a CA that this data directory did not trust when it was last used. A new or restored
-/// directory takes any.
+/// Rejects a CA that this data directory did not trust when it was last used. A new or restored directory accepts any
+/// CA.
 pub(super) fn check(pki: &Path, authorities: &Authorities) -> Result<(), PkiError> {
     let known = match load(pki) {
         Some(pinned) if pinned.step == authorities.step() => pinned.sha256,
-        // Older versions keep no record, but their admin.kubeconfig names the same CAs.
+        // The record is stale, for example after an older version ran. Also accept the CAs in admin.kubeconfig.
         Some(pinned) => [pinned.sha256, of_kubeconfig(pki)].concat(),
         None => of_kubeconfig(pki),
     };

@@ -1,5 +1,5 @@
-//! The server's certificate as TLS uses it: replaced while connections are served, and shown to
-//! other servers when this one dials them.
+//! TLS glue: the server's replaceable certificate, and client configurations for connecting to peers, webhooks and
+//! pods.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -53,7 +53,7 @@ impl ResolvesClientCert for Current {
     }
 }
 
-/// A certificate and its key, with the CA's certificate behind it: joining servers look for that.
+/// Combines a certificate and key, and appends the CA's certificate to the chain, where joining servers look for it.
 pub(super) fn certified_key(
     cert_pem: &str,
     key_pem: &str,
@@ -66,8 +66,8 @@ pub(super) fn certified_key(
 }
 
 impl Pki {
-    /// How this server dials others: it trusts only the CAs that the cluster has at that moment, and shows
-    /// its certificate. Names no protocol.
+    /// TLS configuration for connecting to other servers. It trusts only the cluster's current CAs and presents this
+    /// server's certificate. It sets no ALPN protocol.
     ///
     /// # Errors
     /// If TLS cannot be set up.
@@ -77,8 +77,8 @@ impl Pki {
     }
 }
 
-/// How a server that has no certificate yet dials one that it wants to join: it trusts only the CA
-/// of which the token has the hash.
+/// TLS configuration for a joining server, which has no certificate yet. It trusts only the CA whose hash is in the
+/// join token.
 ///
 /// # Errors
 /// If TLS cannot be set up.
@@ -86,7 +86,7 @@ pub(crate) fn joining_tls(ca_hash: &str) -> Result<ClientConfig, Error> {
     Ok(trusting(Whom::Pinned(ca_hash.to_owned()))?.with_no_client_auth())
 }
 
-/// How a server dials a webhook: it trusts the certificates of a bundle in PEM, or without one those of its machine.
+/// TLS configuration for calling a webhook. It trusts the PEM `bundle`, or the machine's trust store if that is empty.
 ///
 /// # Errors
 /// If TLS cannot be set up, or there is no certificate to trust.
@@ -101,7 +101,8 @@ pub(crate) fn bundle_tls(bundle: &[u8]) -> Result<ClientConfig, Error> {
     Ok(trusting(Whom::Bundle(certificates))?.with_no_client_auth())
 }
 
-/// TLS of the proxy to a pod. Any certificate is taken, as in Kubernetes: the pod's agent makes the connection.
+/// TLS configuration for the proxy to a pod. Any certificate is accepted, as in Kubernetes; the pod's own agent opens
+/// the connection.
 ///
 /// # Errors
 /// If rustls has no protocol version to offer.
@@ -122,20 +123,20 @@ fn trusting(whom: Whom) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, 
     Ok(builder)
 }
 
-/// Whose word counts for who a server is.
+/// Which server certificates are trusted.
 #[derive(Debug)]
 enum Whom {
-    /// Every certificate.
+    /// Any certificate.
     Anybody,
-    /// The one CA that has this hash, if the server shows it.
+    /// Certificates from the CA with this hash, which the server must include in its chain.
     Pinned(String),
-    /// These certificates, and those that they have signed.
+    /// These certificates, and those signed by them.
     Bundle(Vec<CertificateDer<'static>>),
-    /// The cluster's CAs, as they are when a server is dialled.
+    /// Certificates from the cluster's CAs at the time of the handshake.
     Cluster(watch::Receiver<Arc<Authorities>>),
 }
 
-/// Trusts the servers that somebody vouches for.
+/// Verifies server certificates against the configured trust anchors.
 #[derive(Debug)]
 struct Trust {
     whom: Whom,
@@ -160,8 +161,8 @@ impl Trust {
     }
 }
 
-/// Checks name and lifetime of a certificate that is trusted as it is. Go takes one that calls itself a CA, as those of
-/// `openssl req -x509` do; rustls by itself does not.
+/// Checks the name and validity period of a certificate that is itself in the bundle. Go accepts such a certificate
+/// even if it is marked as a CA, as `openssl req -x509` does, but rustls does not.
 fn verify_listed(
     certificate: &CertificateDer<'_>,
     name: &ServerName<'_>,

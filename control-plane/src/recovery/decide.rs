@@ -1,38 +1,37 @@
-//! Which survivor has the most, whether the group needs recovery at all, and what may be lost.
-//! Pure: reports go in, a verdict comes out.
+//! Decides which survivor is most up to date, whether recovery is needed at all, and what may be lost. Pure: takes
+//! reports and returns a verdict.
 
 use std::collections::BTreeSet;
 
 use super::Survivor;
 use super::report::FORMAT;
 
-/// What recovering one of the survivors would mean. Survivors are named by their places in the
-/// list that was judged.
+/// The consequences of recovering from one survivor. Survivors are identified by their index in the list passed to
+/// [`judge`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
-    /// The one to be made the only member.
+    /// The survivor that would become the only member.
     pub chosen: usize,
-    /// The one with the most: the highest term of a last entry, then the highest index. The chosen
-    /// one if it has as much as any other.
+    /// The most up-to-date survivor: highest last term, then highest last index. Ties go to the chosen one.
     pub best: usize,
-    /// The chosen one is the only member already.
+    /// Whether the chosen survivor is already the only member.
     pub done: bool,
-    /// Another one is the only member of a group of its own already.
+    /// Another survivor that was already recovered into a single-member group.
     pub recovered: Option<usize>,
-    /// The voting members without a report.
+    /// The voters for which there is no report.
     pub missing: Vec<u64>,
-    /// The survivors can go on by themselves.
+    /// Whether the survivors still form a quorum, so that no recovery is needed.
     pub quorum_survives: bool,
-    /// Missing members alone may have acknowledged writes.
+    /// Whether the missing members form a quorum, so that only they may have some acknowledged writes.
     pub may_have_lost: bool,
-    /// The chosen one is a member, as the one with the most sees the group.
+    /// Whether the chosen survivor is a member according to the most up-to-date one.
     pub member: bool,
-    /// The last entry known to be committed that the chosen one lacks.
+    /// The highest known commit index, if the chosen survivor's log does not reach it.
     pub forfeits_committed: Option<u64>,
 }
 
 impl Verdict {
-    /// Whether it takes more than a yes: something better can be done.
+    /// Whether the recovery requires `--force`, because a safer option exists.
     #[must_use]
     pub const fn needs_force(&self) -> bool {
         self.quorum_survives
@@ -43,36 +42,36 @@ impl Verdict {
     }
 }
 
-/// Why reports cannot be judged together.
+/// Why a set of reports cannot be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JudgeError {
-    /// There is no such survivor.
-    #[error("no survivor was named")]
+    /// The chosen survivor is not in the list.
+    #[error("no survivor was specified")]
     Nobody,
-    /// A report of a later version.
-    #[error("the report of member {id} was made by another version of skiff")]
+    /// A report has an unsupported format version.
+    #[error("the report of member {id} was created by a different version of Skiff")]
     Format {
-        /// Whose.
+        /// Id of the member that the report is from.
         id: u64,
     },
     /// The survivors belong to different clusters.
     #[error("members {} and {} belong to different clusters", .ids.0, .ids.1)]
     Clusters {
-        /// Two who do.
+        /// Ids of two members from different clusters.
         ids: (u64, u64),
     },
-    /// Two reports of one member.
-    #[error("member {id} is named twice")]
+    /// Two reports are from the same member.
+    #[error("member {id} is specified twice")]
     Twice {
-        /// Which one.
+        /// Id of the duplicated member.
         id: u64,
     },
 }
 
-/// Judges what it would mean to make the survivor at `chosen` the only member.
+/// Determines the consequences of making the survivor at index `chosen` the only member.
 ///
 /// # Errors
-/// [`JudgeError`] if the reports don't go together.
+/// [`JudgeError`] if the reports are inconsistent.
 pub fn judge(survivors: &[Survivor], chosen: usize) -> Result<Verdict, JudgeError> {
     let one = survivors.get(chosen).ok_or(JudgeError::Nobody)?;
     check(survivors, one)?;
@@ -128,8 +127,8 @@ fn is_alone(survivor: &Survivor) -> bool {
     survivor.voters == [survivor.id] && survivor.outgoing.is_empty() && survivor.learners.is_empty()
 }
 
-/// Whether these members can decide. While a change of members is under way it takes a majority of
-/// both sides.
+/// Whether `members` form a quorum. During a membership change that takes a majority of both the old and the new
+/// voters.
 fn has_quorum(group: &Survivor, members: &BTreeSet<u64>) -> bool {
     let majority = |of: &[u64]| {
         let there = of.iter().filter(|id| members.contains(id)).count();

@@ -1,4 +1,4 @@
-//! Who gets into a cluster that was restored. Pure.
+//! Resets the credentials in a restored state: join tokens and CA rotation. No I/O.
 
 use skiff_api::Millis;
 use skiff_engine::{Command, Stamper, Write};
@@ -6,17 +6,18 @@ use skiff_store::snapshot::StateAt;
 
 use crate::{instance, succession, token};
 
-/// Whose certificates count from now on.
+/// Which CA the restored cluster uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ca {
-    /// Those from before the backup.
+    /// The original CA, so existing certificates stay valid.
     Kept,
-    /// Those of a CA that is yet to be made.
+    /// A new CA, created at the first start.
     New,
 }
 
-/// The state with all join tokens void: nobody knows who has them by now. The cluster keeps its name, which
-/// comes from the CA with this hash if no other is written down, so that agents know their containers.
+/// Revokes all join tokens, which may have leaked since the backup. Also stores the instance name, derived from
+/// `ca_hash` if there is none, so that agents still recognize their containers. With a new CA, drops the CA rotation
+/// state.
 pub(super) fn closed(mut at: StateAt, ca: Ca, ca_hash: &str, now: Millis) -> StateAt {
     let mut writes = token::revoke_all(&at.state);
     let mut stamper = Stamper::new(now, rand::random());

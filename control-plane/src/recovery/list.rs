@@ -1,5 +1,4 @@
-//! The list of servers in a state that goes on with other members: ids that were given once are
-//! never given again.
+//! Rewrites the member list of a recovered or restored state. Member ids are never reused.
 
 use serde_json::{Value, json};
 use skiff_api::{Object, Revision};
@@ -10,7 +9,7 @@ use skiff_store::snapshot::StateAt;
 use super::RecoveryError;
 use crate::members::{self, NEXT_ID, PREFIX};
 
-/// An id that no member ever had.
+/// A member id that has never been used.
 pub(super) fn fresh_id(at: &StateAt) -> u64 {
     let conf = &at.mark.conf_state;
     let listed = members::of(&at.state).into_keys();
@@ -25,8 +24,8 @@ pub(super) fn fresh_id(at: &StateAt) -> u64 {
     behind.max(next_id(&at.state).unwrap_or(1))
 }
 
-/// The state with revisions moved on by `margin`, and a list of servers that names only `kept`, if
-/// it is in it, and gives new members ids from `next` on. The mark tells the new revision.
+/// Advances the state's revision by `margin` and reduces the member list to `kept`, or to nothing if `kept` is not
+/// listed. New members get ids from `next` on. The returned mark has the new revision.
 pub(super) fn moved_on(
     at: StateAt,
     kept: u64,
@@ -39,7 +38,7 @@ pub(super) fn moved_on(
         margin,
     };
     let revision = before.checked_add(margin).ok_or_else(beyond)?;
-    // A change of the list needs a revision of its own.
+    // Advance by at least one, because the changed list needs its own revision.
     let revision = revision.max(before.checked_add(1).ok_or_else(beyond)?);
     let list = only(&at.state, kept, next)?;
     let list = list.map(|list| list.with_revision(Revision(revision)));
@@ -52,7 +51,7 @@ pub(super) fn moved_on(
     Ok(StateAt { mark, state })
 }
 
-/// The list with one server in it, or with none; nothing if there is no list.
+/// The member list object, reduced to the entry of `kept` if it has one; `None` if the state has no list.
 fn only(state: &State, kept: u64, next: u64) -> Result<Option<Object>, RecoveryError> {
     let Some(list) = state.get(&members::key()) else {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! A server's data directory, while no server runs on it.
+//! Offline access to the data directory of a stopped server.
 
 use std::fs::{self, File};
 use std::io;
@@ -16,14 +16,14 @@ use crate::members::record::Record;
 use crate::pki::{Pki, sha256_hex};
 use crate::server::{ServerError, host_name, lock_data_dir};
 
-/// The keys, below the data directory.
+/// Subdirectory of the data directory that holds the keys.
 const PKI: &str = "pki";
-/// Stands in the data directory for as long as a restore into it is not finished.
+/// Marker file that exists while a restore is unfinished.
 const UNFINISHED: &str = "restore-unfinished";
-/// What may stand in an empty directory: the root of a file system has it.
+/// Ignored when checking that a directory is empty, because file system roots contain it.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// The data directory of a stopped server, locked for as long as this lives.
+/// The data directory of a stopped server, locked until this is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     dir: PathBuf,
@@ -35,7 +35,7 @@ impl DataDir {
     /// Locks a data directory.
     ///
     /// # Errors
-    /// [`RecoveryError`] if there is none, a server runs on it, or a restore into it broke off.
+    /// [`RecoveryError`] if it has no store, a server is running on it, or a restore into it was interrupted.
     pub fn open(dir: &Path) -> Result<Self, RecoveryError> {
         if !dir.join(skiff_store::DIR).is_dir() {
             let dir = dir.to_owned();
@@ -50,17 +50,17 @@ impl DataDir {
         })
     }
 
-    /// Has the storage key in a file, and not in the directory itself.
+    /// Reads the storage key from `file` instead of from the data directory.
     #[must_use]
     pub fn with_storage_key(mut self, file: Option<PathBuf>) -> Self {
         self.storage_key = file;
         self
     }
 
-    /// Its store.
+    /// The configuration of the directory's store.
     ///
     /// # Errors
-    /// [`RecoveryError`] if nobody can tell which member it belongs to, or its key is missing.
+    /// [`RecoveryError`] if the member record is unreadable or the storage key is missing.
     pub fn store(&self) -> Result<StoreConfig, RecoveryError> {
         let record = record(&self.dir)?;
         let key_file = self.storage_key.as_deref();
@@ -71,10 +71,10 @@ impl DataDir {
         })
     }
 
-    /// Reads its store. A name that the state does not tell comes from the directory.
+    /// Reads the store. If the state has no name for this member, it is taken from the member record.
     ///
     /// # Errors
-    /// [`RecoveryError`]: the store is damaged, or a server works in it.
+    /// [`RecoveryError`] if the store is damaged or in use.
     pub fn examine(&self) -> Result<Found, RecoveryError> {
         let mut found = examine(&mut self.store()?, &self.cluster()?)?;
         let Survivor {
@@ -118,21 +118,23 @@ impl Keys {
         })
     }
 
-    /// Checks that certificate and key belong together and are the CA with this hash.
+    /// Checks that the certificate has this hash and matches the key.
     ///
     /// # Errors
     /// [`RecoveryError::Ca`] if not.
     pub fn check(&self, ca_hash: &str) -> Result<(), RecoveryError> {
         let (der, found) = hash(&self.ca_cert)?;
         if found != ca_hash {
-            return Err(RecoveryError::Ca("the backup is of a cluster with another"));
+            return Err(RecoveryError::Ca(
+                "the backup was taken from a cluster with a different CA",
+            ));
         }
         let no_key = |_| RecoveryError::Ca("ca.key holds no private key");
         let key = KeyPair::from_pem(&self.ca_key).map_err(no_key)?;
         let no_cert = |_| RecoveryError::Ca("ca.crt holds no certificate");
         let (_, cert) = x509_parser::parse_x509_certificate(&der).map_err(no_cert)?;
         if cert.public_key().raw != key.subject_public_key_info() {
-            return Err(RecoveryError::Ca("ca.key does not fit ca.crt"));
+            return Err(RecoveryError::Ca("ca.key does not match ca.crt"));
         }
         Ok(())
     }
@@ -145,7 +147,7 @@ fn hash(pem: &str) -> Result<(CertificateDer<'static>, String), RecoveryError> {
     Ok((der, hash))
 }
 
-/// Refuses a data directory that a restore has left half done.
+/// Rejects a data directory with an unfinished restore.
 ///
 /// # Errors
 /// [`RecoveryError::Unfinished`].
@@ -157,12 +159,12 @@ pub fn refuse_unfinished(dir: &Path) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-/// Restores a backup into a data directory that is absent, empty, or left half done by an earlier
-/// restore, for a server of this name, or of its host's. Without keys the first start makes a new CA. Join
-/// tokens from before are void. A server can start on the directory only once this has returned.
+/// Restores a backup into a data directory that is missing, empty, or has an unfinished restore. `name` defaults to the
+/// host name. Without `keys`, the first start creates a new CA. All join tokens are revoked. No server can start on the
+/// directory until this has succeeded.
 ///
 /// # Errors
-/// [`RecoveryError`]; the same restore may be tried again.
+/// [`RecoveryError`]; the restore can be retried.
 pub fn restore_into(
     dir: &Path,
     backup: Backup,
@@ -205,7 +207,7 @@ pub fn restore_into(
     Ok(restored)
 }
 
-/// What the directory says about its member; a directory that says nothing is the founder's.
+/// The directory's member record. A directory without one belongs to the cluster's founder.
 fn record(dir: &Path) -> Result<Record, RecoveryError> {
     Ok(Record::load(dir)?.unwrap_or_else(|| Record::founder("")))
 }
@@ -231,7 +233,7 @@ fn refuse_full(dir: &Path) -> Result<(), RecoveryError> {
     Ok(())
 }
 
-/// Removes what an unfinished restore has left.
+/// Removes the leftovers of an unfinished restore.
 fn clear(dir: &Path) -> Result<(), RecoveryError> {
     for path in [dir.join(skiff_store::DIR), dir.join(PKI)] {
         if path.exists() {
@@ -246,7 +248,7 @@ fn lock(dir: &Path) -> Result<File, RecoveryError> {
         if let ServerError::DataDir { path, source } = err {
             return file("use", &path)(source);
         }
-        // Nothing else can go wrong with a lock.
+        // The only other error is that the lock is already held.
         let dir = dir.to_owned();
         RecoveryError::Running { dir }
     })

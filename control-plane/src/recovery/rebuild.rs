@@ -1,8 +1,7 @@
-//! Makes a survivor the only member of its group, at the end of its log.
+//! Makes a survivor the only member of its Raft group, keeping its whole log.
 //!
-//! The order is what makes a crash harmless: a checkpoint counts wholly or not at all, and it alone
-//! decides who the members are, so until it is complete the old group is there, and from then on
-//! the new one. That the log begins behind it is only tidy.
+//! This is crash-safe because a checkpoint is written atomically and alone determines the membership. The old group
+//! applies until the checkpoint is complete, and the new one afterwards. Truncating the log is only cleanup.
 
 use raft::eraftpb::{ConfState, HardState};
 use skiff_store::StoreConfig;
@@ -11,21 +10,20 @@ use skiff_store::log::{Base, Log, LogError};
 
 use super::{Found, RecoveryError, list};
 
-/// Where the group of one stands.
+/// The rebuilt single-member group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Rebuilt {
-    /// The index, term and revision at which it goes on, and its only member.
+    /// The index, term and revision from which the group continues, and its only member.
     pub mark: Mark,
-    /// How many objects it holds.
+    /// Number of objects in the state.
     pub objects: usize,
 }
 
-/// Makes the member that was found the only one, with everything that it has. Revisions are moved
-/// on by `margin`.
+/// Makes the examined member the only member, keeping all its entries. Advances the revision by `margin`.
 ///
 /// # Errors
-/// [`RecoveryError`]; then either the old group is untouched, or the new one is in force already
-/// and only has to be started.
+/// [`RecoveryError`]. Either the old group is then untouched, or the new one is already in effect and only needs to be
+/// started.
 pub fn rebuild(
     config: &mut StoreConfig,
     found: Found,
@@ -38,8 +36,7 @@ pub fn rebuild(
     let term = log.view().hard_state().term + 1;
     let mut at = list::moved_on(at, config.member, next, margin)?;
     at.mark.conf_state = only(config.member);
-    // Twice, since the newest checkpoint but one is what a start falls back to: it must not bring
-    // the old group back.
+    // Write two checkpoints: a start may fall back to the second newest, which must not restore the old group.
     config
         .checkpoints
         .write(&at.mark, at.bytes(), &mut at.records())?;
@@ -47,7 +44,7 @@ pub fn rebuild(
         .checkpoints
         .write(&at.mark, at.bytes(), &mut at.records())?;
     match begin(&mut log, &at.mark, term) {
-        // The checkpoint is there and decides; the first start that has space tidies up.
+        // The checkpoint is authoritative. The first start with free disk space truncates the log.
         Ok(()) | Err(LogError::NoSpace) => {}
         Err(err) => return Err(err.into()),
     }
@@ -58,7 +55,7 @@ pub fn rebuild(
     })
 }
 
-/// A group of one.
+/// The Raft configuration with `member` as the only voter.
 pub(super) fn only(member: u64) -> ConfState {
     ConfState {
         voters: vec![member],
@@ -66,7 +63,7 @@ pub(super) fn only(member: u64) -> ConfState {
     }
 }
 
-/// Has the log begin behind a checkpoint, with everything in it committed.
+/// Resets the log to start after a checkpoint, with everything up to it committed.
 pub(super) fn begin(log: &mut Log, mark: &Mark, term: u64) -> Result<(), LogError> {
     let hard_state = HardState {
         term,

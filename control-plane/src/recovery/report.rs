@@ -1,4 +1,4 @@
-//! What a stopped member has: read from its directory, or from a report made on another machine.
+//! The state of a stopped member's log, read from its data directory or from a report created on another machine.
 
 use std::collections::BTreeMap;
 
@@ -12,57 +12,57 @@ use skiff_store::{OpenError, StoreConfig};
 use super::RecoveryError;
 use crate::members;
 
-/// The format of reports.
+/// Format version of reports.
 pub(super) const FORMAT: u16 = 1;
 
-/// How far a member got. Reports carry it from machine to machine as JSON.
+/// A report on a member's log and Raft configuration. It is copied between machines as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Survivor {
-    /// The format of the report.
+    /// Format version of the report.
     pub format: u16,
     /// The SHA-256 of the certificate of the cluster's CA, in hex; empty if there is none.
     pub cluster: String,
-    /// Its id in the group.
+    /// The member's id in the Raft group.
     pub id: u64,
-    /// Its name; empty if it is not known.
+    /// The member's name; empty if unknown.
     pub name: String,
-    /// The term of its hard state.
+    /// The member's current Raft term.
     pub term: u64,
-    /// The index of its last entry.
+    /// Index of the last log entry.
     pub last_index: u64,
-    /// The term of its last entry.
+    /// Term of the last log entry.
     pub last_term: u64,
-    /// The last entry that it knows to be committed.
+    /// Index of the last entry known to be committed.
     pub commit: u64,
-    /// The last entry in its newest checkpoint.
+    /// Index of the last entry in the newest checkpoint.
     pub checkpoint: u64,
-    /// The revision of its state at its last entry.
+    /// Revision of the state after the last log entry.
     pub revision: u64,
-    /// The voting members as of its last entry.
+    /// The voters as of the last log entry.
     pub voters: Vec<u64>,
-    /// While a change of members was under way: those who voted before.
+    /// The previous voters, if a membership change was in progress.
     pub outgoing: Vec<u64>,
-    /// The members without a vote as of its last entry.
+    /// The learners as of the last log entry.
     pub learners: Vec<u64>,
-    /// The names of the members, as far as they are known.
+    /// The known member names, by id.
     pub names: BTreeMap<u64, String>,
 }
 
-/// A stopped member, read; its directory is locked for as long as this lives.
+/// The loaded store of a stopped member. Its directory stays locked until this is dropped.
 pub struct Found {
-    /// The report.
+    /// The report on this member.
     pub survivor: Survivor,
     pub(super) log: Log,
-    /// The state at its last entry.
+    /// The state after the last log entry.
     pub(super) at: StateAt,
     pub(super) lock: Box<dyn Send + Sync>,
 }
 
-/// Reads the store of a stopped member. Changes nothing that a start of the server would not.
+/// Reads the store of a stopped member. Makes no changes beyond those of a normal server start.
 ///
 /// # Errors
-/// [`RecoveryError`]: there is no store, a server works in it, or it is damaged.
+/// [`RecoveryError`] if the store is missing, in use or damaged.
 pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<Found, RecoveryError> {
     if !holds_a_store(config) {
         let dir = config.dir.clone();
@@ -92,7 +92,7 @@ pub fn examine(config: &mut StoreConfig, cluster: &str) -> Result<Found, Recover
     })
 }
 
-/// A log that is not there would be made by opening it.
+/// Checks for a log without opening it, because opening would create one.
 fn holds_a_store(config: &StoreConfig) -> bool {
     let names = config.disk.list(&log::dir_below(&config.dir));
     names.is_ok_and(|names| !names.is_empty())

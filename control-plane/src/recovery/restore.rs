@@ -1,4 +1,4 @@
-//! Writes a state into an empty store, as a group of one that goes on from there.
+//! Writes a state into an empty store, as a new single-member Raft group.
 
 use skiff_store::StoreConfig;
 use skiff_store::log::{self, Base, Log};
@@ -7,29 +7,29 @@ use skiff_store::snapshot::StateAt;
 use super::rebuild::{begin, only};
 use super::{RecoveryError, list};
 
-/// What was restored.
+/// Summary of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The id of the one member: one that the old cluster gave to nobody, so that whatever is left
-    /// of it cannot take this member for one of its own.
+    /// Id of the only member. The old cluster never used it, so surviving old servers cannot mistake this member for a
+    /// peer.
     pub member: u64,
-    /// The revision at which it goes on.
+    /// The revision from which the cluster continues.
     pub revision: u64,
-    /// How many objects there are.
+    /// Number of restored objects.
     pub objects: usize,
 }
 
-/// The id that the one member of a restored cluster gets.
+/// The id for the only member of a restored cluster.
 #[must_use]
 pub(super) fn member_for(at: &StateAt) -> u64 {
     list::fresh_id(at)
 }
 
-/// Writes a state into the empty store of `config`, whose member becomes the only one. Revisions
-/// are moved on by `margin`.
+/// Writes a state into the empty store of `config`, whose member becomes the only voter. Advances the revision by
+/// `margin`.
 ///
 /// # Errors
-/// [`RecoveryError`]; the store must be thrown away then.
+/// [`RecoveryError`]; the store must then be discarded.
 pub fn restore(
     config: &mut StoreConfig,
     at: StateAt,
@@ -38,7 +38,7 @@ pub fn restore(
     let member = config.member;
     let next = list::fresh_id(&at).max(member + 1);
     let mut at = list::moved_on(at, member, next, margin)?;
-    // A log that begins at 0 would be a new one.
+    // A log that starts at index 0 would be treated as a new cluster's.
     at.mark.index = at.mark.index.max(1);
     at.mark.term = at.mark.term.max(1);
     at.mark.conf_state = only(member);

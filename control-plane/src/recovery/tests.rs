@@ -374,7 +374,7 @@ fn an_entry_that_nobody_can_read_stops_the_recovery() {
     let err = world.recover().unwrap_err();
     assert_eq!(
         err.to_string(),
-        "entry 1 cannot be applied: it is not commands"
+        "entry 1 cannot be applied: its data is not a list of commands"
     );
 }
 

@@ -1,8 +1,8 @@
-//! A verdict in words, for whoever has to decide. Pure.
+//! Explains a recovery verdict to the operator. Pure.
 
 use super::{Survivor, Verdict};
 
-/// What is there, what would be done, what may be lost; one line each.
+/// Describes the survivors, the Raft group, the reasons to stop and the possible losses, one message each.
 #[must_use]
 pub fn explain(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
     let mut lines: Vec<String> = survivors.iter().map(describe).collect();
@@ -12,7 +12,7 @@ pub fn explain(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
     };
     if verdict.done {
         lines.push(format!(
-            "{} is the only member of its group already: there is nothing to do but to start it",
+            "{} is already the only member of its cluster: just start it",
             name(chosen, chosen.id)
         ));
         return lines;
@@ -35,13 +35,13 @@ fn describe(survivor: &Survivor) -> String {
         ..
     } = survivor;
     format!(
-        "{}: last entry {last_index} of term {last_term}, {commit} known to be committed, \
-         checkpoint at {checkpoint}, term {term}, revision {revision}",
+        "{}: last entry {last_index} of term {last_term}, committed up to {commit}, checkpoint at \
+             {checkpoint}, term {term}, revision {revision}",
         name(survivor, *id)
     )
 }
 
-/// A member as this survivor calls it.
+/// Formats a member for display, with its name if this survivor knows it.
 fn name(survivor: &Survivor, id: u64) -> String {
     match survivor.names.get(&id) {
         Some(name) if !name.is_empty() => format!("server {name:?} (member {id})"),
@@ -57,31 +57,30 @@ fn names(survivor: &Survivor, ids: &[u64]) -> String {
 fn group(best: &Survivor, missing: &[u64]) -> String {
     let quorum = best.voters.len() / 2 + 1;
     let mut text = format!(
-        "The group at entry {}: {}; it takes {quorum} of them to go on",
+        "Voters at entry {}: {}; the quorum is {quorum}",
         best.last_index,
         names(best, &best.voters)
     );
     if !best.outgoing.is_empty() {
         text += &format!(
-            ", and, since a change of members is under way, a majority of {}",
+            ", plus a majority of {} because a membership change is in progress",
             names(best, &best.outgoing)
         );
     }
     if !best.learners.is_empty() {
-        text += &format!("; without a vote: {}", names(best, &best.learners));
+        text += &format!("; learners: {}", names(best, &best.learners));
     }
     if missing.is_empty() {
         return text;
     }
     text += &format!(
-        "\nNothing is known of {}: if a data directory of theirs can still be read, name it too, \
-         with --data-dir or --survivor",
+        "\nNo data from {}: if one of their data directories is still readable, add it with --data-dir or --survivor",
         names(best, missing)
     );
     text
 }
 
-/// Why something better than this can be done.
+/// The reasons not to proceed, because a safer option exists.
 fn obstacles(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
     let mut lines = Vec::new();
     let (Some(chosen), Some(best)) = (survivors.get(verdict.chosen), survivors.get(verdict.best))
@@ -91,21 +90,20 @@ fn obstacles(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
     let this = name(chosen, chosen.id);
     if let Some(other) = verdict.recovered.and_then(|at| survivors.get(at)) {
         lines.push(format!(
-            "STOP: {} was made the only member of a group already; let the others join it",
+            "STOP: {} was already recovered as a single-server cluster; join the others to it",
             name(other, other.id)
         ));
     }
     if verdict.quorum_survives {
         lines.push(
-            "STOP: these are enough to go on. Start their servers instead: nothing is lost, and \
-             nothing needs to be recovered"
+            "STOP: these members still form a quorum. Start their servers instead: nothing is lost, and no recovery is needed"
                 .into(),
         );
     }
     if verdict.chosen != verdict.best {
         lines.push(format!(
-            "STOP: {} has more: up to entry {} of term {}, and {this} only up to entry {} of term \
-             {}. Recover that one",
+            "STOP: {} is more up to date: it has entry {} of term {}, while {this} only has entry {} of \
+                 term {}. Recover that server instead",
             name(best, best.id),
             best.last_index,
             best.last_term,
@@ -115,14 +113,13 @@ fn obstacles(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
     }
     if let Some(committed) = verdict.forfeits_committed {
         lines.push(format!(
-            "STOP: entries {} to {committed} were acknowledged, {this} does not have them, and \
-             they would be lost",
+            "STOP: entries {} to {committed} were acknowledged but would be lost, because {this} does not have them",
             chosen.last_index + 1
         ));
     }
     if !verdict.member {
         lines.push(format!(
-            "STOP: {this} was no member any more at entry {}",
+            "STOP: {this} was no longer a member at entry {}",
             best.last_index
         ));
     }
@@ -132,23 +129,23 @@ fn obstacles(survivors: &[Survivor], verdict: &Verdict) -> Vec<String> {
 fn losses(chosen: &Survivor, verdict: &Verdict) -> Vec<String> {
     let (commit, last) = (chosen.commit, chosen.last_index);
     let mut lines = vec![format!(
-        "Everything up to entry {last} would be kept, as {} has it",
+        "Everything up to entry {last} would be kept, as stored on {}",
         name(chosen, chosen.id)
     )];
     if commit < last {
         lines.push(format!(
-            "Entries {} to {last} may have been acknowledged or not; they would be kept, too",
+            "The last entries ({} to {last}) may not have been acknowledged, but would be kept too",
             commit + 1
         ));
     }
     let unknown = verdict.may_have_lost;
     if unknown {
         lines.push(format!(
-            "Writes behind entry {last} that only the missing members acknowledged would be lost, \
-             and nobody can tell whether there were any"
+            "The last writes before the failure may be lost: the missing members may have acknowledged \
+                 writes after entry {last}"
         ));
     } else if verdict.chosen == verdict.best && verdict.forfeits_committed.is_none() {
-        lines.push("Nothing that was acknowledged would be lost".into());
+        lines.push("No acknowledged write would be lost".into());
     }
     lines
 }

@@ -1,17 +1,17 @@
-//! What follows from the Secret: the URL of an object and the keys that sign requests. Pure.
+//! Derives object URLs and signing credentials from the S3 Secret. Pure.
 
 use std::collections::BTreeMap;
 
 use super::sigv4::{Signer, encode};
 
-/// The Secret in `kube-system` with the endpoint and the keys.
+/// Name of the Secret in `kube-system` with the endpoint and credentials.
 pub(crate) const SECRET: &str = "skiff-s3";
 /// The setting that chooses between `ENDPOINT/BUCKET/KEY` and `BUCKET.ENDPOINT/KEY`.
 pub(super) const ADDRESSING: &str = "AWS_S3_ADDRESSING_STYLE";
-/// How the endpoints begin and end that refuse path-style requests: Alibaba OSS and Tencent COS.
+/// Host prefix and suffix of endpoints that reject path-style requests: Alibaba OSS and Tencent COS.
 const VIRTUAL_ONLY: [(&str, &str); 2] = [("oss-", ".aliyuncs.com"), ("cos.", ".myqcloud.com")];
 
-/// The entries of the Secret.
+/// The entries of the S3 Secret.
 #[derive(Default)]
 pub(crate) struct Settings(pub(crate) BTreeMap<String, String>);
 
@@ -27,7 +27,7 @@ impl Settings {
     pub(super) fn signer(&self) -> Result<Signer<'_>, String> {
         let required = |name| {
             self.get(name).ok_or_else(|| {
-                format!("a bucket needs {name} in the Secret {SECRET} of kube-system")
+                format!("S3 access requires {name} in the Secret {SECRET} in kube-system")
             })
         };
         Ok(Signer {
@@ -38,7 +38,7 @@ impl Settings {
         })
     }
 
-    /// The URL of `s3://BUCKET/KEY`.
+    /// The HTTP URL for `s3://BUCKET/KEY`.
     pub(super) fn url(&self, place: &str) -> Result<String, String> {
         let (bucket, key) = place
             .strip_prefix("s3://")

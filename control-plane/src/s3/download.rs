@@ -1,4 +1,4 @@
-//! Downloads an object. A download that breaks is resumed where it stopped, and only from the same version.
+//! Downloads an object. An interrupted download resumes where it stopped, but only from the same version of the object.
 
 use std::io;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ struct Download {
 }
 
 impl S3Object {
-    /// The object's content, and its size if S3 tells it. A stream that is not whole ends with an error.
+    /// Streams the object's content, and returns its size if S3 reports it. An incomplete stream ends with an error.
     pub(crate) async fn get(
         self: Arc<Self>,
     ) -> io::Result<(BoxStream<'static, io::Result<Bytes>>, Option<u64>)> {
@@ -59,7 +59,7 @@ impl Download {
                 Ok(None) => Failure::transient("the download ended early"),
                 Err(failure) => failure,
             };
-            // Without an ETag the rest could be of another version.
+            // Without an ETag, a resumed download could return a different version.
             if self.etag.is_none() {
                 return Err(failure);
             }
@@ -96,7 +96,7 @@ impl Download {
     }
 }
 
-/// A server or a proxy may ignore `If-Match` or `Range`.
+/// Verifies a resumed response, because a server or proxy may ignore `If-Match` or `Range`.
 fn check_resumed(headers: &HeaderMap, etag: Option<&str>, from: u64) -> Result<(), &'static str> {
     if header(headers, "etag") != etag {
         return Err(REPLACED);
@@ -104,7 +104,9 @@ fn check_resumed(headers: &HeaderMap, etag: Option<&str>, from: u64) -> Result<(
     let range = header(headers, "content-range").unwrap_or_default();
     match range.starts_with(&format!("bytes {from}-")) {
         true => Ok(()),
-        false => Err("the download broke, and the server does not support resuming it with Range"),
+        false => Err(
+            "the download was interrupted, and the server does not support resuming it with Range",
+        ),
     }
 }
 

@@ -11,7 +11,7 @@ use jiff::fmt::rfc2822::DateTimeParser;
 use super::config::{ADDRESSING, SECRET, Settings};
 use super::{header, xml};
 
-/// Error codes that are retried whatever the status is. The last two mean that a body was damaged on its way.
+/// Error codes that are retried regardless of the status. The last two mean that a body was damaged in transit.
 const TRANSIENT_CODES: [&str; 7] = [
     "InternalError",
     "OperationAborted",
@@ -21,7 +21,7 @@ const TRANSIENT_CODES: [&str; 7] = [
     "BadDigest",
     "IncompleteBody",
 ];
-/// Characters of S3's text that go into an error, which may become an Event.
+/// Maximum number of characters of S3's message to include in an error, which may become an Event.
 const TEXT_MAX: usize = 400;
 
 /// One failed attempt.
@@ -30,7 +30,7 @@ pub(super) struct Failure {
     message: String,
     /// The HTTP status, or 0 without a response.
     pub(super) status: u16,
-    /// S3's error code, or the empty text.
+    /// S3's error code; empty if there is none.
     pub(super) code: String,
     pub(super) is_transient: bool,
     pub(super) retry_after: Option<Duration>,
@@ -51,14 +51,14 @@ impl Failure {
         }
     }
 
-    /// A connection could not be made, or broke.
+    /// A transient failure to connect, or a lost connection.
     pub(super) fn of_connection(error: &(dyn Error + 'static)) -> Self {
         let causes = std::iter::successors(Some(error), |&error| error.source());
         let causes: Vec<_> = causes.map(ToString::to_string).collect();
         Self::transient(causes.join(": "))
     }
 
-    /// A response with a failed status, or one whose body is not the expected result.
+    /// A response with an error status, or one whose body is not the expected result.
     pub(super) fn of_response(head: &Parts, body: &str, settings: &Settings) -> Self {
         let (status, code) = (head.status, xml::element(body, "Code").unwrap_or_default());
         let is_transient = match status.as_u16() {
@@ -101,12 +101,12 @@ fn printable(text: &str) -> String {
     text.chars().take(TEXT_MAX).collect()
 }
 
-/// The change of the Secret that fixes an error.
+/// Suggests a change to the S3 Secret that fixes the error.
 fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<String> {
     let region = header(&head.headers, "x-amz-bucket-region").map(str::to_owned);
     let region = region.or_else(|| xml::element(body, "Region"));
     let region = region.filter(|region| !region.is_empty() && region != settings.region());
-    // Some servers name their region in every error.
+    // Some servers include their region in every error, so also check the error code.
     let is_misdirected = head.status.is_redirection()
         || matches!(
             code,
@@ -128,7 +128,7 @@ fn remedy(head: &Parts, body: &str, code: &str, settings: &Settings) -> Option<S
     })
 }
 
-/// The value of `Retry-After`: seconds or a date.
+/// Parses `Retry-After`, which is a number of seconds or a date.
 fn delay(value: &str, now: Timestamp) -> Option<Duration> {
     if let Ok(seconds) = value.trim().parse() {
         return Some(Duration::from_secs(seconds));

@@ -1,4 +1,4 @@
-//! When a failed request to S3 is sent again: exponential backoff with jitter. Pure.
+//! Retry policy for S3 requests: exponential backoff with jitter. Pure.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use super::failure::Failure;
 const BACKOFF_FIRST: Duration = Duration::from_millis(250);
 /// The longest backoff, as in AWS's SDKs.
 const BACKOFF_MAX: Duration = Duration::from_secs(20);
-/// How long a request is retried: a short outage must not cost hours of transfer.
+/// How long a request is retried, so that a short outage does not waste hours of transfer.
 const RETRY_FOR: Duration = Duration::from_secs(300);
-/// Attempts at an endpoint that has never responded, so that a wrong address is reported within seconds.
+/// Maximum attempts at an endpoint that has never responded, so that a wrong address is reported within seconds.
 const FIRST_CONTACT_ATTEMPTS: u32 = 5;
 
 /// The consecutive failures of one request.
@@ -23,7 +23,7 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// The wait before the next attempt, or `None` to give up. `chance` is between 0 and 1.
+    /// The delay before the next attempt, or `None` to give up. `chance` is a random number between 0 and 1.
     pub(super) fn next(
         &mut self,
         failure: &Failure,

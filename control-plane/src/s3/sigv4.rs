@@ -9,23 +9,23 @@ use skiff_api::Millis;
 
 use crate::pki::sha256_hex;
 
-/// A request about an object. It is signed anew for each attempt.
+/// A request for an object. It is signed again for each attempt.
 pub(super) struct Call {
     pub(super) method: Method,
-    /// In canonical form: encoded by [`encode`], sorted, each name with `=`.
+    /// The query string in canonical form: encoded by [`encode`], sorted, with `=` after each name.
     pub(super) query: String,
-    /// With names in lower case. All are signed.
+    /// Extra headers, with lower-case names. All are signed.
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Payload,
-    /// Where the body belongs in the object, if it is a part.
+    /// Offset of the body in the object, for a part upload.
     pub(super) position: Option<u64>,
-    /// How long the request may make no progress before its response begins.
+    /// Idle timeout until the response starts.
     pub(super) idle_max: Duration,
-    /// Text that a whole, successful response contains.
+    /// Text that a complete, successful response must contain.
     pub(super) expects: &'static str,
 }
 
-/// A body with its hash.
+/// A request body with its SHA-256.
 pub(super) struct Payload {
     bytes: Bytes,
     sha256: String,
@@ -38,17 +38,17 @@ impl From<Bytes> for Payload {
     }
 }
 
-/// Who signs, and for which region.
+/// The credentials and region for signing requests.
 pub(super) struct Signer<'a> {
     pub(super) key_id: &'a str,
     pub(super) secret: &'a str,
-    /// The session token of temporary keys.
+    /// The session token of temporary credentials.
     pub(super) token: Option<&'a str>,
     pub(super) region: &'a str,
 }
 
 impl Signer<'_> {
-    /// The signed request. The path of `url` is encoded already.
+    /// Builds the signed request. The path of `url` must already be percent-encoded.
     pub(super) fn request(
         &self,
         url: &str,
@@ -78,7 +78,7 @@ impl Signer<'_> {
             self.key_id
         );
         let mut request = Request::builder().method(method).uri(&uri);
-        // The dialer adds `host`.
+        // The HTTP client adds the `host` header itself.
         for (name, value) in headers.into_iter().filter(|(name, _)| *name != "host") {
             request = request.header(name, value);
         }

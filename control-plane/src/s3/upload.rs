@@ -1,5 +1,5 @@
-//! Uploads an object in parts. The object is replaced only when all parts are there. An upload that fails or is
-//! dropped is aborted, since a bucket charges for its parts.
+//! Multipart upload of an object. The object is replaced only after all parts have arrived. A failed or dropped upload
+//! is aborted, because stored parts cost money.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -23,34 +23,34 @@ use super::sigv4::{Payload, encode};
 use super::{S3Object, call, header, xml};
 
 const MIB: u64 = 1 << 20;
-/// S3's limit.
+/// S3's limit on the number of parts.
 const PARTS_MAX: u64 = 10_000;
-/// The smallest part. S3 demands 5 MiB.
+/// Minimum part size. S3 requires at least 5 MiB.
 const PART_MIN: u64 = 8 * MIB;
-/// The largest part: one is held in memory.
+/// Maximum part size. One part at a time is held in memory.
 const PART_MAX: u64 = 256 * MIB;
-/// The part size for content of unknown size: 468 GiB fit.
+/// Part size for content of unknown size, which allows up to 468 GiB.
 const PART_UNKNOWN: u64 = 48 * MIB;
-/// The longest ETag of a part.
+/// Maximum length of a part's ETag.
 const ETAG_MAX: usize = 256;
-/// How long S3 may take to join the parts before it responds.
+/// How long S3 may take to assemble the parts before it responds.
 const COMPLETE_MAX: Duration = Duration::from_secs(900);
 /// How long a failed upload waits for its abort before it reports the failure.
 const ABORT_WAIT: Duration = Duration::from_secs(5);
-/// Metadata with a random value, which tells the object of this upload from an earlier one.
+/// Metadata header with a random value that distinguishes this upload's object from an earlier one.
 const MARKER: &str = "x-amz-meta-skiff-upload";
 
 /// The uploads of this process that are neither completed nor aborted.
 static OPEN: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Waits until no upload is open, so that a server that stops can still abort the ones that it has dropped.
+/// Waits until all uploads are completed or aborted, so that a stopping server can abort the ones that it dropped.
 pub(crate) async fn uploads_ended() {
     OPEN.close();
     OPEN.wait().await;
 }
 
-/// The size of every part but the last: Cloudflare R2 accepts no other. It lets the content grow to twice the
-/// expected size. `None` if the content cannot fit.
+/// Chooses one size for all parts but the last, as Cloudflare R2 requires. It leaves space for twice the expected size.
+/// `None` if the content is too large.
 fn part_size(expected: Option<u64>) -> Option<u64> {
     let Some(expected) = expected else {
         return Some(PART_UNKNOWN);
@@ -59,10 +59,10 @@ fn part_size(expected: Option<u64>) -> Option<u64> {
     (expected <= PART_MAX * PARTS_MAX).then_some(size.clamp(PART_MIN, PART_MAX))
 }
 
-/// A multipart upload that has begun.
+/// A multipart upload in progress.
 struct Upload {
     object: Arc<S3Object>,
-    /// `uploadId=ID`.
+    /// The query string `uploadId=ID`.
     query: String,
     marker: String,
     /// Present until the upload is completed or aborted.
@@ -70,7 +70,7 @@ struct Upload {
 }
 
 impl S3Object {
-    /// Replaces the object. `expected` is about the size of the content.
+    /// Uploads the object, replacing any existing one. `expected` is the approximate size of the content.
     pub(crate) async fn put(
         self: Arc<Self>,
         content: BoxStream<'static, io::Result<Bytes>>,
@@ -124,7 +124,7 @@ impl Upload {
                 .read_to_end(&mut part)
                 .await?;
             let is_last = (part.len() as u64) < part_size;
-            // An upload needs one part, also an empty one.
+            // An upload needs at least one part, even if it is empty.
             if part.is_empty() && number > 1 {
                 break;
             }
@@ -144,7 +144,7 @@ impl Upload {
         self.complete(&parts).await.map_err(failed)
     }
 
-    /// Returns the part's ETag.
+    /// Uploads one part and returns its ETag.
     async fn put_part(&self, number: u64, position: u64, part: Vec<u8>) -> Result<String, Failure> {
         let hash = move || {
             (
@@ -154,7 +154,7 @@ impl Upload {
         };
         let (md5, body) = spawn_blocking(hash).await.map_err(Failure::permanent)?;
         let mut put = call(Method::PUT, format!("partNumber={number}&{}", self.query));
-        // A bucket with Object Lock demands it.
+        // Buckets with Object Lock require this header.
         put.headers.push(("content-md5", md5));
         (put.body, put.position) = (body, Some(position));
         let response = self.object.exchange(&put).await?;
@@ -182,7 +182,7 @@ impl Upload {
         head.is_ok_and(|head| header(head.headers(), MARKER) == Some(&self.marker))
     }
 
-    /// Aborts the upload in a task of its own, unless it has ended.
+    /// Aborts the upload in a background task, unless it is already completed or aborted.
     fn abort(&mut self) -> Option<tokio::task::JoinHandle<()>> {
         let (open, object) = (self.open.take()?, Arc::clone(&self.object));
         let abort = call(Method::DELETE, &self.query);

@@ -1,4 +1,4 @@
-//! The little XML that S3 needs: the text of one element, and escaping.
+//! Minimal XML support for S3: reading the text of an element, and escaping.
 
 /// The text of the first element with this name.
 pub(super) fn element(xml: &str, name: &str) -> Option<String> {

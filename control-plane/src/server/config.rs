@@ -1,4 +1,4 @@
-//! What a server is told.
+//! The server's configuration.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,42 +16,41 @@ pub use crate::authn::oidc::OidcConfig;
 use crate::joining::Invitation;
 use crate::pki;
 
-/// What a server is told.
+/// The settings that a server is started with.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
-    /// Where everything is kept; made if missing.
+    /// The data directory; created if missing.
     pub data_dir: PathBuf,
-    /// The address to listen on; port 0 takes a free one.
+    /// The address to listen on; port 0 picks a free port.
     pub listen: SocketAddr,
-    /// `HOST:PORT` under which others reach this server; by default the address listened on, or
-    /// this machine's own for 0.0.0.0.
+    /// `HOST:PORT` at which others reach this server. Defaults to the listen address, or to this machine's address if
+    /// that is 0.0.0.0.
     pub advertise: Option<String>,
-    /// Its name among the servers; by default the one that it had before, or this machine's.
+    /// The server's name in the cluster. Defaults to its previous name, or else the host name.
     pub name: Option<String>,
-    /// The cluster to join; once this server is a member, it must not be another cluster.
+    /// The cluster to join. For an existing member, it must not refer to a different cluster.
     pub invitation: Invitation,
-    /// The addresses of pods, for a cluster that is made by this server; by default 10.42.0.0/16, or
-    /// the next range that is not taken.
+    /// Pod CIDR for a new cluster. Defaults to 10.42.0.0/16 or the next free range.
     pub pod_cidr: Option<Range>,
-    /// The addresses of services, likewise; by default 10.43.0.0/16 or a later one.
+    /// Service CIDR for a new cluster. Defaults to 10.43.0.0/16 or the next free range.
     pub service_cidr: Option<Range>,
-    /// The file with the key that encrypts the store; by default one in the data directory.
+    /// File with the key that encrypts the store. Defaults to a file in the data directory.
     pub storage_key: Option<PathBuf>,
-    /// Addresses that this machine uses already: a cluster that is made gets others.
+    /// Address ranges that this machine already uses, which a new cluster's defaults avoid.
     pub taken: Vec<Range>,
-    /// How long the certificates of nodes live; by default [`pki::NODE_LIFE`].
+    /// Lifetime of node certificates. Defaults to [`pki::NODE_LIFE`].
     pub node_life: Duration,
-    /// The level of Pod Security of namespaces without a label. `None` leaves it as it is, which is
-    /// `privileged` in a new cluster.
+    /// Pod Security level for namespaces without a label. `None` keeps the current level, which is `privileged` in a
+    /// new cluster.
     pub pod_security: Option<Level>,
-    /// Whose ID tokens log users in.
+    /// The OIDC issuer whose ID tokens are accepted, if any.
     pub oidc: Option<OidcConfig>,
-    /// What the audit log records.
+    /// Settings of the audit log.
     pub audit: AuditConfig,
 }
 
 impl ServerConfig {
-    /// A server of its own, with defaults for everything else.
+    /// Configuration for a standalone server, with defaults for everything else.
     #[must_use]
     pub fn new(data_dir: PathBuf, listen: SocketAddr) -> Self {
         Self {
@@ -71,7 +70,7 @@ impl ServerConfig {
         }
     }
 
-    /// What has to be right before anything is made: the network of a new cluster, the audit log, the OIDC issuer.
+    /// Validates the network ranges, audit policy and OIDC settings, before anything is written to disk.
     pub(super) fn check(&self) -> Result<(Settings, Arc<Audit>, Option<Oidc>), ServerError> {
         let network = Settings::beside(self.pod_cidr, self.service_cidr, &self.taken);
         let oidc = self.oidc.clone().map(Oidc::new).transpose();
@@ -82,7 +81,7 @@ impl ServerConfig {
         ))
     }
 
-    /// Says so if a cluster that there is was made with other ranges than those given now.
+    /// Warns if the CIDR flags differ from the ranges of the existing cluster.
     pub(super) fn compare_network(&self, found: Option<Settings>) {
         let Some(found) = found else { return };
         let ranges = [
@@ -91,7 +90,7 @@ impl ServerConfig {
         ];
         for (flag, given, found) in ranges {
             if let Some(given) = given.filter(|given| *given != found) {
-                tracing::warn!(%given, %found, "--{flag} is decided when a cluster is made; ignored");
+                tracing::warn!(%given, %found, "ignoring --{flag}: it only applies when a cluster is created");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Why a server did not start, worded for whoever runs it.
+//! Startup errors, worded for the server's operator.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,65 +17,65 @@ use crate::recovery::RecoveryError;
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The data directory cannot be used.
-    #[error("use the data directory {path}")]
+    #[error("cannot use the data directory {path}")]
     DataDir {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// Another server runs on this data directory.
+    /// Another server is running on this data directory.
     #[error("another skiff server is running on {path}; stop it, or use another --data-dir")]
     Locked {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
     },
-    /// The data directory is an agent's.
+    /// The data directory belongs to an agent.
     #[error(
         "{path} is an agent's data directory; give the server its own --data-dir, such as /var/lib/skiff"
     )]
     AgentDir {
-        /// The directory.
+        /// The data directory.
         path: PathBuf,
     },
-    /// The address is taken or not ours.
-    #[error("listen on {address}")]
+    /// The listen address is in use or does not belong to this machine.
+    #[error("cannot listen on {address}")]
     Listen {
-        /// The address.
+        /// The listen address.
         address: SocketAddr,
-        /// Why not.
+        /// The I/O error.
         #[source]
         source: io::Error,
     },
-    /// The name is not one.
+    /// The server name is invalid.
     #[error("{0}")]
     Name(String),
-    /// A setting of OIDC or of the audit log cannot be used.
+    /// An OIDC or audit log setting is invalid.
     #[error("{0}")]
     Setting(String),
-    /// The ranges of addresses cannot be used.
-    #[error("use the ranges of addresses")]
+    /// The pod or service CIDR cannot be used.
+    #[error("cannot use the pod and service address ranges")]
     Network(#[source] SettingsError),
-    /// Who this server is.
+    /// Joining the cluster or reading the member record failed.
     #[error(transparent)]
     Join(#[from] JoinError),
-    /// Keys and certificates.
-    #[error("prepare keys and certificates")]
+    /// Keys and certificates cannot be loaded or created.
+    #[error("cannot prepare keys and certificates")]
     Pki(#[from] PkiError),
-    /// TLS.
-    #[error("set up TLS")]
+    /// TLS cannot be set up.
+    #[error("cannot set up TLS")]
     Tls(#[from] TlsError),
-    /// The log or its checkpoints.
-    #[error("open the store")]
+    /// The log or its checkpoints cannot be opened.
+    #[error("cannot open the store")]
     Store(#[from] OpenError),
     /// The store could not be opened because its thread died.
-    #[error("open the store: its thread ended")]
+    #[error("cannot open the store: its thread exited unexpectedly")]
     StoreThread,
     /// A restore into the directory was never finished.
-    #[error("use what was restored")]
+    #[error("cannot use the restored data")]
     Restored(#[from] RecoveryError),
-    /// The first objects.
-    #[error("set up the cluster")]
+    /// The cluster's initial objects cannot be created.
+    #[error("cannot set up the cluster")]
     Bootstrap(#[from] BootstrapError),
 }

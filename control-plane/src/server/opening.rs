@@ -1,4 +1,4 @@
-//! Opening a data directory: the lock that keeps a second server out, then the store.
+//! Startup steps: locks the data directory against a second server, and opens the certificates, the store and the port.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -22,24 +22,24 @@ use crate::peers::Peers;
 use crate::pki::{Pki, ServerNames};
 use crate::{bootstrap, joining, recovery};
 
-/// The file by which an agent's data directory is recognised.
+/// File that identifies an agent's data directory.
 const AGENT_KEY: &str = "agent.pem";
 
-/// Recent changes kept for watches, in bytes of objects.
+/// Size of the change history kept for watches, in bytes of objects.
 const HISTORY_BYTES: usize = 64 << 20;
 
-/// A store that was read and does not run yet.
+/// A store that has been read from disk but not started yet.
 pub(super) type Unopened = (StoreConfig, Stopped);
 
-/// Reads or makes the store's files and the certificates. A first start spends most of its time on these two, and
-/// makes them side by side.
+/// Reads or creates the store's files and the certificates. They take most of a first start's time, so they run in
+/// parallel.
 pub(super) async fn read_files(
     server: &ServerConfig,
     record: &Record,
     names: &ServerNames,
 ) -> Result<(Arc<Pki>, Unopened), ServerError> {
     let open_pki = || Pki::open(&server.data_dir, names);
-    // A log makes its server a founder for good. Certificates that are there already must prove usable before that.
+    // Creating a log permanently makes this server a founder, so verify any existing certificates first.
     let found = server.data_dir.join("pki").exists().then(open_pki);
     let found = found.transpose()?;
     let has_log = server.data_dir.join(skiff_store::DIR).exists();
@@ -60,7 +60,7 @@ pub(super) async fn read_files(
     Ok((Arc::new(pki?.with_node_life(server.node_life)), store?))
 }
 
-/// Starts the store. What it applies reaches the watches and the roster.
+/// Starts the store, passing applied changes to the watch hub and the roster.
 pub(super) async fn open_store(
     (mut config, stopped): Unopened,
     roster: &Roster,
@@ -98,7 +98,7 @@ pub(super) async fn set_up(
     Ok(())
 }
 
-/// Listens where it is wanted; port 0 takes a free one.
+/// Binds the listening socket; port 0 picks a free port.
 pub(super) fn listen(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr), ServerError> {
     let failed = |source| ServerError::Listen {
         address: wanted,
@@ -109,9 +109,9 @@ pub(super) fn listen(wanted: SocketAddr) -> Result<(TcpListener, SocketAddr), Se
     Ok((listener, address))
 }
 
-/// Locks a data directory that a server can work in.
+/// Checks that a server may use the data directory, and locks it.
 pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
-    // Older versions let the two share a directory; such a server must still start.
+    // Older versions allowed a server and an agent to share a directory; such a server must still start.
     if dir.join(AGENT_KEY).exists() && !joining::holds_cluster(dir) {
         let path = dir.to_owned();
         return Err(ServerError::AgentDir { path });
@@ -121,8 +121,8 @@ pub(super) fn take_data_dir(dir: &Path) -> Result<File, ServerError> {
     Ok(lock)
 }
 
-/// Closes a data directory to other users and locks it. Two servers on one directory would destroy
-/// it; the lock goes with the process.
+/// Makes a data directory private and locks it, because two servers would corrupt it. The lock is released when the
+/// process exits.
 pub(crate) fn lock_data_dir(dir: &Path) -> Result<File, ServerError> {
     let data_dir = |source| ServerError::DataDir {
         path: dir.to_owned(),

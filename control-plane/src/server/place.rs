@@ -1,5 +1,5 @@
-//! Who a server is among the others: its place in the cluster, its address, and all the names that
-//! its certificate must be good for.
+//! Determines a server's identity at startup: its member record, its advertised address, and the names that its
+//! certificate must cover.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -16,13 +16,14 @@ use crate::members::record::Record;
 use crate::members::{FORMAT, Formats, Member};
 use crate::pki::ServerNames;
 
-/// The name of a server whose machine has none that can be used.
+/// Fallback server name, used if the host name is not a valid server name.
 const NAME: &str = "server";
 
-/// How long the address of an advertised name is looked for; the start waits for it.
+/// Timeout for resolving the advertised host name. Startup waits for it.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// Who this server is, by its data directory or by joining; and how it wants to be known.
+/// Returns the server's member record, from the data directory or by joining, and the member entry that it should have
+/// now.
 pub(super) async fn find_place(
     config: &ServerConfig,
     address: SocketAddr,
@@ -41,13 +42,13 @@ pub(super) async fn find_place(
         address: applicant.address,
         format: FORMAT,
     };
-    // A founder is in no list yet, and everybody else may have moved.
+    // Refresh this server's own entry: a founder has none yet, and another member's address may have changed.
     record.members.retain(|member| member.id != me.id);
     record.members.push(me.clone());
     Ok((record, me))
 }
 
-/// This machine's name, as a server's name may be.
+/// This machine's host name in lower case, or the fallback if that is not a valid server name.
 pub(crate) fn host_name() -> String {
     let uname = rustix::system::uname();
     let name = uname.nodename().to_str().unwrap_or_default().to_lowercase();
@@ -74,8 +75,8 @@ fn has_port(host: &str) -> bool {
     port.is_some_and(|port| !port.contains(']'))
 }
 
-/// Where the administrator's kubeconfig leads: to the address that was advertised, if this machine
-/// reaches itself there, since people take the file home; else to `local`.
+/// The server URL for the admin kubeconfig. The advertised address is preferred, because people copy the file to other
+/// machines, but only if it resolves to this server's own listener. Otherwise `local`.
 pub(super) async fn kubeconfig_url(
     config: &ServerConfig,
     address: SocketAddr,
@@ -98,7 +99,7 @@ pub(super) async fn kubeconfig_url(
     }
 }
 
-/// Everything that clients may call this server.
+/// All names and addresses at which clients may reach this server.
 pub(super) fn names(config: &ServerConfig, address: SocketAddr) -> ServerNames {
     let mut dns = vec!["localhost".to_owned(), "kubernetes".to_owned()];
     let mut ips: Vec<IpAddr> = vec![Ipv4Addr::LOCALHOST.into()];
@@ -123,7 +124,7 @@ pub(super) fn names(config: &ServerConfig, address: SocketAddr) -> ServerNames {
     ServerNames { dns, ips }
 }
 
-/// The address that this machine would use to reach others; sends nothing.
+/// The source address of this machine's default route. Sends no packets.
 fn own_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
     socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;

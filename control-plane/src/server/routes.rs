@@ -1,4 +1,4 @@
-//! All that a server answers.
+//! Assembles the server's routes and middleware.
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ use crate::network::{self, applied::Applied};
 use crate::peers::Peers;
 use crate::volumes;
 
-/// The Kubernetes API, and what it lacks under `/skiff/v1`. Writes go to whoever leads.
+/// Builds the handlers for the Kubernetes API and Skiff's own routes under `/skiff/v1`. Writes are forwarded to the
+/// leader.
 pub(super) fn all(
     cluster: &Cluster,
     hub: &WatchHub,
@@ -56,7 +57,8 @@ pub(super) fn all(
         .merge(network)
         .merge(volumes::steps(store.clone()))
         .merge(images::router(store.clone()));
-    // The Kubernetes API asks by itself: what is allowed there depends on objects.
+    // Only Skiff's routes get the path guard. The Kubernetes API authorizes requests itself, because that depends on
+    // the objects.
     let api = Arc::new(api);
     let ours = auth::guard(ours, store.clone()).merge(http::router(Arc::clone(&api)));
     let is_ours = |request: &Request| request.uri().path().starts_with("/skiff/");
@@ -64,7 +66,8 @@ pub(super) fn all(
         store: store.clone(),
         peers: peers.clone(),
     };
-    // Images and volumes are larger than any body that is taken in, and any server can pass them on.
+    // Image and volume archives bypass body buffering and forwarding: they are too large to buffer, and any server can
+    // relay them.
     let archives = images::load::router(store.clone(), nodes.clone())
         .merge(volumes::data(store.clone(), nodes.clone()));
     let is_archive =

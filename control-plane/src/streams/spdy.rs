@@ -1,4 +1,4 @@
-//! Sessions over SPDY: the client opens a stream for each channel, and names it in the header `streamtype`.
+//! Sessions over SPDY. The client opens one stream per channel and names the channel in the `streamtype` header.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,8 @@ use super::{LEAVE_MAX, PodLink, QUEUE, Session, beside, deliver};
 
 /// How long a client may take to open the streams of exec or attach.
 const STREAMS_WAIT: Duration = Duration::from_secs(30);
-/// Forwarded connections of one client, half-opened ones included. A node refuses sooner, and in words.
+/// Maximum forwarded connections per client, including half-opened ones. A node's own limit is lower and gives a clear
+/// error.
 const FORWARDS_MAX: usize = 1024;
 
 /// Serves exec or attach.
@@ -54,7 +55,7 @@ pub(crate) async fn process(
     client.close(last).await
 }
 
-/// Waits for the streams that the request has announced. Returns the channel of each stream.
+/// Waits until the client has opened all streams that its request announced. Returns the channel of each stream.
 async fn channels(reader: &mut Reader<'_>, stdio: Stdio) -> io::Result<BTreeMap<u32, u8>> {
     let mut missing = BTreeMap::from([
         ("error", (channel::STATUS, true)),
@@ -82,7 +83,7 @@ async fn channels(reader: &mut Reader<'_>, stdio: Stdio) -> io::Result<BTreeMap<
     Ok(streams)
 }
 
-/// Serves port-forward. For each connection the client opens a stream for an error, and then one for data.
+/// Serves port-forward. For each connection, the client opens an error stream and then a data stream.
 pub(crate) async fn ports(mut client: Connection, pod: PodLink) -> io::Result<()> {
     let mut forwards = Forwards {
         pod,
@@ -101,9 +102,9 @@ pub(crate) async fn ports(mut client: Connection, pod: PodLink) -> io::Result<()
 /// The forwarded connections of one client.
 struct Forwards {
     pod: PodLink,
-    /// The error streams that wait for their data streams, by the header `requestid`.
+    /// Error streams that are waiting for their data stream, keyed by the `requestid` header.
     errors: BTreeMap<String, u32>,
-    /// The sessions, by their data streams.
+    /// The input channel of each session, keyed by its data stream.
     inputs: BTreeMap<u32, mpsc::Sender<Input>>,
     tasks: JoinSet<io::Result<()>>,
 }
@@ -125,7 +126,7 @@ impl Forwards {
         Ok(())
     }
 
-    /// Takes a new stream; `None` if it is one too many or its headers are wrong.
+    /// Accepts a new stream; `None` if it exceeds the limit or has invalid headers.
     fn open(&mut self, id: u32, headers: &BTreeMap<String, String>, client: &Sink) -> Option<()> {
         while self.tasks.try_join_next().is_some() {}
         self.inputs.retain(|_, input| !input.is_closed());
@@ -157,6 +158,6 @@ impl Forwards {
 fn unexpected() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        "the client's SPDY streams do not fit its request",
+        "the client's SPDY streams do not match its request",
     )
 }

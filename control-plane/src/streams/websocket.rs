@@ -1,4 +1,4 @@
-//! Sessions over WebSocket: the first byte of each message names its channel.
+//! Sessions over WebSocket. The first byte of each message identifies its channel.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{PodLink, QUEUE, Session, beside, deliver, spdy};
 
-/// Ports of one request. Each has two channels, and the last channel is [`channel::CLOSE`].
+/// Maximum number of ports per request. Each uses two channels, and the last channel is [`channel::CLOSE`].
 pub(crate) const PORTS_MAX: usize = 127;
 
 /// Serves exec or attach.
@@ -24,7 +24,7 @@ pub(crate) async fn process(
         (channel::STDOUT, stdio.stdout),
         (channel::STDERR, stdio.stderr),
     ];
-    // Clients take an empty message on their first channel as the sign that the session is open.
+    // Clients treat an empty message on their first channel as the signal that the session is open.
     let first = wanted.iter().find(|(_, is_wanted)| *is_wanted);
     let first = first.map_or(channel::STATUS, |(channel, _)| *channel);
     client
@@ -51,7 +51,8 @@ pub(crate) async fn process(
         .await
 }
 
-/// Serves one connection to each port. A port has an even channel for data, and the next one for an error.
+/// Serves port-forward with one connection per port. Each port has an even channel for data and the next channel for
+/// errors.
 pub(crate) async fn ports(mut client: Connection, pod: PodLink, ports: Vec<u16>) -> io::Result<()> {
     let (to, pod) = (&client.to, &pod);
     let (mut senders, mut sessions) = (Vec::new(), Vec::new());
@@ -91,7 +92,7 @@ pub(crate) async fn ports(mut client: Connection, pod: PodLink, ports: Vec<u16>)
     client.close(Server.close()).await
 }
 
-/// Serves port-forward by SPDY, whose bytes travel in binary messages.
+/// Serves port-forward over SPDY that is tunneled in binary WebSocket messages.
 pub(crate) async fn tunnelled(mut client: Connection, pod: PodLink) -> io::Result<()> {
     let (inner, outer) = tokio::io::duplex(2 * PIECE_MAX);
     let (mut from_inner, mut to_inner) = tokio::io::split(outer);

@@ -1,4 +1,5 @@
-//! The leader has nodes measure, back up and remove the data of volumes. `engine/src/volume/chores.rs` says what is due.
+//! Leader loop that has nodes measure, back up and remove volume data. The engine's `chores::due` decides which tasks
+//! are due.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -21,23 +22,23 @@ use super::{stamper, take, update};
 use crate::nodes::Nodes;
 use crate::progress::Progress;
 
-/// Between two looks at the volumes.
+/// Interval between scans of the volumes.
 const PACE: Duration = Duration::from_secs(2);
-/// Between two measurements of a volume.
+/// Interval between two measurements of a volume.
 const MEASURE_EVERY: Duration = Duration::from_secs(60);
-/// After a failed measurement or removal.
+/// Retry delay after a failed measurement or removal.
 const RETRY: Duration = Duration::from_secs(10);
-/// After a failed backup.
+/// Retry delay after a failed backup.
 const BACKUP_RETRY: Duration = Duration::from_secs(300);
-/// Nodes that do chores of one kind at once.
+/// Maximum number of nodes that run tasks of one kind concurrently.
 const NODES_MAX: usize = 8;
 
-/// A volume and its chore.
+/// A volume and the task to run on it.
 type Job = (Key, Chore);
-/// A node does chores of one kind one after the other, so a slow node holds up only itself.
+/// Identifies a work queue by node and task kind. Each queue runs sequentially, so a slow node delays only itself.
 type Lane = (String, Discriminant<Chore>);
 
-/// Runs until it is dropped.
+/// Runs the loop until the future is dropped.
 pub(crate) async fn run(store: Store, nodes: Nodes) {
     let transfer = Transfer { store, nodes };
     let mut resting: BTreeMap<Job, Instant> = BTreeMap::new();
@@ -82,14 +83,14 @@ fn due(state: &State, volume: &Object) -> Vec<Chore> {
     chores::due(state, volume, jiff::Timestamp::now().into())
 }
 
-/// The volume of a job that is still to be done.
+/// The job's volume, if the job is still due.
 fn current<'a>(state: &'a State, (key, chore): &Job) -> Option<&'a Object> {
     state
         .get(key)
         .filter(|volume| due(state, volume).contains(chore))
 }
 
-/// Does jobs, and says until when each one rests.
+/// Runs the jobs in order. Returns the earliest time at which each may run again.
 async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
     let mut rests = Vec::new();
     for job in jobs {
@@ -99,7 +100,7 @@ async fn work(transfer: Transfer, jobs: Vec<Job>) -> Vec<(Job, Instant)> {
         let rest = match (carry_out(&transfer, &job).await, &job.1) {
             (Ok(()), Chore::Measure(_)) => MEASURE_EVERY,
             (Ok(()), Chore::Remove(_) | Chore::Backup(..)) => Duration::ZERO,
-            // The directory is made when its first pod starts.
+            // Not worth a warning: the directory does not exist until the volume's first pod starts.
             (Err(_), Chore::Measure(_)) => RETRY,
             (Err(error), Chore::Remove(_)) => {
                 warn(
@@ -173,7 +174,8 @@ async fn back_up(transfer: &Transfer, volume: &Key, claim: &Key, to: &str) -> io
     Ok(())
 }
 
-/// Keeps a copy from expiring while it is written. Then notes the archive's warning on it, or deletes it after a failure.
+/// Runs the write while renewing the copy so that it does not expire. Then records the archive's warning on the copy,
+/// or deletes the copy if the write failed.
 async fn fill(
     store: &Store,
     copy: &Key,
@@ -229,6 +231,6 @@ async fn warn(store: &Store, about: &Key, reason: &str, message: &str) {
         Some(event::record(state, &note, &mut stamper()))
     };
     if let Err(error) = update(store, record).await {
-        tracing::warn!(%error, message, "an event about a volume was lost");
+        tracing::warn!(%error, message, "cannot record a volume event");
     }
 }

@@ -1,4 +1,4 @@
-//! Archives on their way between nodes and buckets. Pieces go on as they come; nothing is kept here.
+//! Streams volume archives between nodes and S3 buckets. Chunks are relayed as they arrive; the server stores nothing.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,36 +24,36 @@ use crate::nodes::{Caller, Nodes, refusal};
 use crate::progress::{Progress, stalled};
 use crate::s3::{S3Object, SECRET, Settings};
 
-/// A sender that sends nothing for so long is given up.
+/// Idle timeout for the sender of an archive.
 const STALL: Duration = Duration::from_secs(60);
-/// How long an import may make no progress. It covers the retries of a download, and the node's final sync.
+/// Idle timeout of an import. It covers the retries of a download and the node's final sync.
 const IMPORT_IDLE_MAX: Duration = Duration::from_secs(900);
-/// How long measuring or removing may take: a volume may have millions of files.
+/// Timeout for measuring or removing a volume, which may have millions of files.
 const WALK_MAX: Duration = Duration::from_secs(3600);
-/// The longest answer of an agent: a number or a time.
+/// Size limit for an agent's response, which holds a number or a time.
 const ANSWER_BYTES_MAX: usize = 4096;
 
-/// A tar archive. One that is not whole ends with an error.
+/// A stream of a tar archive. An incomplete archive ends with an error.
 pub(super) type Archive = BoxStream<'static, io::Result<Bytes>>;
 
 /// An archive to be copied.
 pub(super) struct Source {
     pub(super) archive: Archive,
-    /// About how many bytes it has.
+    /// Approximate size in bytes.
     pub(super) size: Option<u64>,
 }
 
 /// The result of a copy.
 #[derive(Serialize)]
 pub(super) struct Written {
-    /// The time of the backup, if a node has unpacked it.
+    /// When the backup was taken; set only if a node unpacked the archive.
     taken: Option<String>,
-    /// The defect that the archive notes.
+    /// The defect recorded in the archive, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) warning: Option<String>,
 }
 
-/// What reaching the data of volumes needs.
+/// Reads and writes volume data on nodes and in buckets.
 #[derive(Clone)]
 pub(super) struct Transfer {
     pub(super) store: Store,
@@ -61,7 +61,7 @@ pub(super) struct Transfer {
 }
 
 impl Transfer {
-    /// Opens the archive at a place.
+    /// Opens the archive at a location.
     pub(super) async fn read(&self, place: &str, progress: &Progress) -> io::Result<Archive> {
         let Some(name) = place.strip_prefix("pv/") else {
             return Ok(self.object(place, progress)?.get().await?.0);
@@ -72,20 +72,21 @@ impl Transfer {
             .map(archive)
     }
 
-    /// Opens the archive at a place, and finds out its size.
+    /// Opens the archive at a location and estimates its size.
     pub(super) async fn open(&self, place: &str, progress: &Progress) -> io::Result<Source> {
         let Some(name) = place.strip_prefix("pv/") else {
             let (archive, size) = self.object(place, progress)?.get().await?;
             return Ok(Source { archive, size });
         };
-        // The measured size will not do: holes in files take their full size in an archive. An older agent cannot tell.
+        // The measured disk usage is too low for sparse files, which take their full size in an archive. Older agents
+        // cannot estimate.
         let estimate = self.walk(&self.volume(name).await?.1, "estimate").await;
         let size = estimate.ok().and_then(|said| said.get("bytes")?.as_u64());
         let archive = self.read(place, progress).await?;
         Ok(Source { archive, size })
     }
 
-    /// Stores an archive at a place.
+    /// Stores an archive at a location.
     pub(super) async fn write(
         &self,
         place: &str,
@@ -116,7 +117,7 @@ impl Transfer {
         Ok(Written { taken, warning })
     }
 
-    /// Has a node fill a new copy. Returns the time of the backup.
+    /// Has a node unpack the archive into a new copy. Returns when the backup was taken.
     async fn import(
         &self,
         name: &str,
@@ -139,12 +140,12 @@ impl Transfer {
         S3Object::at(place, move || bucket_settings(&store), progress.clone())
     }
 
-    /// Has a node go through all files of a volume.
+    /// Runs an operation on a node that visits all files of a volume.
     pub(super) async fn walk(&self, data: &Data, verb: &str) -> io::Result<Value> {
         timeout(WALK_MAX, self.ask(data, verb, stream::empty().boxed())).await?
     }
 
-    /// Has a node do something with data. The caller bounds the time.
+    /// Sends an operation on a volume's data to its node. The caller must apply a timeout.
     async fn ask(&self, data: &Data, verb: &str, body: Archive) -> io::Result<Value> {
         let answer = self
             .nodes
@@ -155,12 +156,14 @@ impl Transfer {
     }
 
     async fn volume(&self, name: &str) -> io::Result<(Value, Data)> {
-        // The leader may have made it a moment ago.
+        // Read the latest state, because the leader may have only just created the volume.
         let state = self.store.read().await.map_err(io::Error::other)?;
         let volume = state.get(&Key::cluster(Kind::PersistentVolume, name));
         let volume = volume.map(skiff_api::Object::to_value).unwrap_or_default();
         let data = Data::of(&volume).ok_or_else(|| {
-            io::Error::other(format!("pv/{name} is not a directory that Skiff has made"))
+            io::Error::other(format!(
+                "pv/{name} is not a directory volume created by Skiff"
+            ))
         })?;
         Ok((volume, data))
     }
@@ -188,13 +191,14 @@ async fn accepted(node: &str, answer: Result<Response<Body>, Status>) -> io::Res
     )))
 }
 
-/// The archive in a body.
+/// Wraps an HTTP body as an archive stream with an idle timeout.
 pub(super) fn archive(body: Body) -> Archive {
     let pieces = stream::try_unfold(body.into_data_stream(), async |mut body| {
         let piece = timeout(STALL, body.next()).await;
         let piece = piece.map_err(|_| stalled(STALL))?.transpose();
-        let piece =
-            piece.map_err(|error| io::Error::other(format!("the archive broke off: {error}")))?;
+        let piece = piece.map_err(|error| {
+            io::Error::other(format!("the archive transfer was interrupted: {error}"))
+        })?;
         Ok(piece.map(|piece| (piece, body)))
     });
     pieces.fuse().boxed()

@@ -1,4 +1,4 @@
-//! HTTPS to webhooks. TLS ends here and at the webhook: an agent in between carries bytes that it cannot read.
+//! HTTPS client for webhooks. TLS is end to end, so an agent that relays the connection cannot read it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,21 +23,22 @@ use tokio_rustls::TlsConnector;
 use crate::nodes::{Caller, Nodes};
 use crate::pki::bundle_tls;
 
-/// Calls to one webhook at once: one that hangs uses up neither descriptors nor an agent's streams.
+/// Maximum concurrent calls to one webhook, so that a hanging one cannot exhaust file descriptors or an agent's
+/// streams.
 const CALLS_MAX: usize = 16;
-/// Go's words for a time-out, which clients look for.
+/// Go's timeout message, which clients match on.
 const TOO_LATE: &str = "context deadline exceeded";
-/// Idle connections that are kept, to all webhooks together; the oldest go first.
+/// Maximum number of idle connections over all webhooks. The oldest is closed first.
 const IDLE_MAX: usize = 32;
-/// The largest answer: a patch in base64 that replaces the largest object.
+/// Response size limit: enough for a base64 patch that replaces the largest object.
 const ANSWER_BYTES_MAX: usize = 6 << 20;
 
 type Failed = Box<dyn std::error::Error + Send + Sync>;
 
-/// The way to the cluster's webhooks.
+/// Client for the cluster's webhooks, with a connection pool.
 pub(crate) struct Webhooks {
     nodes: Nodes,
-    /// The free places of each webhook that is being called.
+    /// The concurrency limiter of each webhook that is being called.
     places: Mutex<BTreeMap<ClientConfig, Arc<Semaphore>>>,
     idle: Mutex<Vec<Connection>>,
 }
@@ -49,7 +50,7 @@ struct Connection {
 }
 
 impl Webhooks {
-    /// Reaches pods through these agents.
+    /// Creates a client that reaches webhook pods through the agents in `nodes`.
     pub(crate) fn new(nodes: Nodes) -> Self {
         Self {
             nodes,
@@ -58,10 +59,10 @@ impl Webhooks {
         }
     }
 
-    /// Sends a review, and returns the body of the answer.
+    /// Sends an AdmissionReview and returns the response body.
     ///
     /// # Errors
-    /// Why no successful answer came within the webhook's time-out.
+    /// A message if no successful response arrives within the webhook's timeout.
     pub(super) async fn post(
         &self,
         state: &State,
@@ -70,7 +71,7 @@ impl Webhooks {
     ) -> Result<Bytes, String> {
         let why = match tokio::time::timeout(hook.timeout, self.call(state, hook, review)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(answer.into_body()),
-            Ok(Ok(answer)) => format!("the webhook answered {}", answer.status()),
+            Ok(Ok(answer)) => format!("the webhook returned {}", answer.status()),
             Ok(Err(err)) => err.to_string(),
             Err(_) => TOO_LATE.to_owned(),
         };
@@ -106,7 +107,7 @@ impl Webhooks {
             None => vec![Backend::Host(host.to_owned(), port)],
         };
         let _place = self.places(config).acquire_owned().await?;
-        // The webhook may have closed an idle connection just now; a new one is tried then.
+        // The webhook may have just closed the idle connection. In that case, fall back to a new one.
         if let Some(idle) = self.take_idle(config, &backends)
             && let Ok(answer) = self.exchange(idle, request.clone()).await
         {
@@ -114,7 +115,7 @@ impl Webhooks {
         }
         backends.shuffle(&mut rand::rng());
         let mut failure = Failed::from("no endpoints available");
-        // A silent backend leaves time for two others.
+        // Split the timeout, so that an unresponsive backend leaves time for two others.
         let patience = hook.timeout / u32::try_from(backends.len().clamp(1, 3))?;
         for backend in backends {
             match tokio::time::timeout(patience, self.connect(config, host, backend)).await {
@@ -168,7 +169,7 @@ impl Webhooks {
             .connect(ServerName::try_from(host.to_owned())?, stream)
             .await?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        // Ends when the sender is dropped.
+        // The task ends when the sender is dropped.
         tokio::spawn(connection);
         Ok(Connection {
             config: config.clone(),
@@ -177,7 +178,7 @@ impl Webhooks {
         })
     }
 
-    /// Sends a request, takes the whole answer, and keeps the connection for the next one.
+    /// Sends a request, reads the whole response, and returns the connection to the pool.
     async fn exchange(
         &self,
         mut connection: Connection,

@@ -1,4 +1,4 @@
-//! The `binding` subresource: the scheduler's assignment of a pod to a node, once and for all.
+//! The `binding` subresource, which permanently assigns a pod to a node.
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, Object, Status};
@@ -7,11 +7,11 @@ use super::field::{At, Errors};
 use super::identity::check_same_life;
 use super::{Request, entry, finish, map};
 
-/// Binds a pod to the node that a `v1 Binding` names.
+/// Binds a pod to the node named in a `v1 Binding`.
 ///
 /// # Errors
-/// 422 if the binding names no node, 409 if it names another life of the pod, or if the pod is
-/// bound or being deleted.
+/// 422 if the binding names no node. 409 if its UID does not match the pod's, or if the pod is already bound or is
+/// being deleted.
 pub fn bind(pod: &Object, binding: &Value, request: &Request<'_>) -> Result<Object, Status> {
     let key = pod.key();
     check_same_life(pod, binding)?;

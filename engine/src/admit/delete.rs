@@ -1,5 +1,5 @@
-//! Deletion: at once, or in steps. A running pod gets its grace first, and an object with
-//! finalizers stays until they are gone; both are marked with `deletionTimestamp` meanwhile.
+//! Admission of deletions. An object is removed immediately, unless it is a running pod with a grace period or has
+//! finalizers. In those cases it is first marked with `deletionTimestamp`.
 
 use serde_json::Value;
 use skiff_api::{Kind, Millis, Object, Reason, Status};
@@ -11,41 +11,41 @@ use crate::kinds::CLEANUP;
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
-/// The grace of a pod whose spec says nothing.
+/// Default grace period for a pod without `terminationGracePeriodSeconds`.
 const GRACE_SECONDS: i64 = 30;
 
-/// Namespaces that the cluster itself needs.
+/// System namespaces, which cannot be deleted.
 const PROTECTED: [&str; 3] = ["default", "kube-public", "kube-system"];
 
-/// What becomes of the objects that an object owns.
+/// What happens to the dependents of a deleted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Propagation {
-    /// They go after it.
+    /// Dependents are deleted after their owner.
     Background,
-    /// They go before it.
+    /// Dependents are deleted before their owner.
     Foreground,
-    /// They stay.
+    /// Dependents are kept.
     Orphan,
 }
 
-/// What a deletion asks for besides the object.
+/// The options of a delete request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteOptions {
-    /// Seconds until the object must be gone; the object's own grace if not given.
+    /// Grace period in seconds. `None` uses the object's own.
     pub grace_seconds: Option<i64>,
-    /// What becomes of dependents; as the object's finalizers say if not given.
+    /// What happens to dependents. With `None`, the object's finalizers decide.
     pub propagation: Option<Propagation>,
-    /// Only this life of the object.
+    /// Precondition: the object must have this UID.
     pub uid: Option<String>,
-    /// Only this version of the object.
+    /// Precondition: the object must have this resourceVersion.
     pub resource_version: Option<String>,
 }
 
 impl DeleteOptions {
-    /// Reads a `metav1.DeleteOptions`; null for none.
+    /// Parses a `metav1.DeleteOptions`. Null gives the defaults.
     ///
     /// # Errors
-    /// 400 for a wrong type, 422 for a policy that does not exist.
+    /// 400 for a field of the wrong type, 422 for an unknown propagation policy.
     pub fn parse(value: &Value) -> Result<Self, Status> {
         let bad =
             |what: &str| Status::failure(Reason::BadRequest, format!("DeleteOptions: {what}"));
@@ -54,7 +54,7 @@ impl DeleteOptions {
             value
                 .as_str()
                 .map(str::to_owned)
-                .ok_or_else(|| bad("preconditions must be text"))
+                .ok_or_else(|| bad("preconditions must be strings"))
         };
         let grace_seconds = get("gracePeriodSeconds")
             .map(|found| {
@@ -101,22 +101,21 @@ impl Propagation {
     }
 }
 
-/// What a deletion comes to.
+/// The outcome of admitting a delete request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Deletion {
     /// Remove the object.
     Now,
-    /// Store this instead: it is marked, and goes when its grace and its finalizers are over.
+    /// Store this marked object. It is removed once its grace period has ended and it has no finalizers.
     Mark(Object),
-    /// It is being deleted already, and this request changes nothing.
+    /// The object is already being deleted, and this request changes nothing.
     Unchanged(Object),
 }
 
-/// Decides a deletion.
+/// Admits a delete request.
 ///
 /// # Errors
-/// 409 if the object is not the one that the preconditions name, 403 for a namespace or a priority
-/// class that the cluster needs.
+/// 409 if a precondition fails, 403 for a system namespace or a system priority class.
 pub fn delete(
     old: &Object,
     options: &DeleteOptions,
@@ -172,8 +171,8 @@ pub fn delete(
     Ok(Deletion::Mark(new))
 }
 
-/// Whether nothing keeps a marked object any more: after an update that took the last finalizer
-/// away, the object is to be removed and not stored.
+/// Whether an object marked for deletion has no grace period and no finalizers left. After an update that removes the
+/// last finalizer, the caller must remove the object instead of storing it.
 #[must_use]
 pub fn is_gone(object: &Object) -> bool {
     let Some(deletion) = object.meta().deletion else {
@@ -184,7 +183,7 @@ pub fn is_gone(object: &Object) -> bool {
         || !holds_namespace(object.kind(), &object.to_value()))
 }
 
-/// A namespace stays while its spec has finalizers.
+/// Whether the object is a namespace whose `spec.finalizers` still block its removal.
 fn holds_namespace(kind: Kind, value: &Value) -> bool {
     let finalizers = value.get("spec").and_then(|spec| spec.get("finalizers"));
     let held = finalizers
@@ -193,7 +192,7 @@ fn holds_namespace(kind: Kind, value: &Value) -> bool {
     kind == Kind::Namespace && held
 }
 
-/// How long the object may take. Only a pod that may be running on a node gets any time.
+/// The effective grace period. It is zero except for pods that may be running on a node.
 fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
     let Some(pod) = old.pod() else { return 0 };
     if pod.node.is_none() || pod.phase.is_terminal() {
@@ -210,7 +209,8 @@ fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
         let own = value
             .get("spec")
             .and_then(|spec| spec.get("terminationGracePeriodSeconds"));
-        // Without any grace its successor could start before its node has confirmed its end.
+        // Fenced and StatefulSet pods get at least 1 s. With 0, a replacement could start before the node confirms
+        // that the pod has stopped.
         let controller = old
             .meta()
             .controller()
@@ -222,7 +222,7 @@ fn grace_seconds(old: &Object, value: &Value, options: &DeleteOptions) -> i64 {
     })
 }
 
-/// The object's finalizers, with the one that the propagation asks for and not the other.
+/// The object's finalizers, with `orphan` and `foregroundDeletion` set to match the propagation policy.
 fn finalizers(old: &Object, propagation: Option<Propagation>) -> Vec<Value> {
     let present = old.meta().finalizers.iter().map(AsRef::as_ref);
     let Some(propagation) = propagation else {

@@ -1,5 +1,5 @@
-//! Places in an object and what is wrong with them: the vocabulary of validation, worded as
-//! Kubernetes' `field` package. A place costs nothing until something is wrong there.
+//! Field paths and validation errors, worded like Kubernetes' `field` package. A path is only formatted when an error
+//! is reported for it.
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use skiff_api::{Cause, Kind, Status};
 
-/// A place in an object: its path, and the value there if there is one.
+/// A cursor into an object: a field path, and the value at that path if it exists.
 #[derive(Clone, Copy)]
 pub(crate) struct At<'p, 'v> {
     parent: Option<&'p At<'p, 'v>>,
@@ -24,7 +24,7 @@ enum Part<'p> {
 }
 
 impl<'p, 'v> At<'p, 'v> {
-    /// The whole object.
+    /// A cursor at the root of an object.
     pub(crate) fn root(value: &'v Value) -> Self {
         Self {
             parent: None,
@@ -33,7 +33,7 @@ impl<'p, 'v> At<'p, 'v> {
         }
     }
 
-    /// A field of the map here. Null counts as missing, as everywhere in Kubernetes.
+    /// Descends into a field. Null counts as missing, as everywhere in Kubernetes.
     pub(crate) fn field<'b>(&'b self, name: &'b str) -> At<'b, 'v> {
         let value = self
             .value
@@ -46,7 +46,7 @@ impl<'p, 'v> At<'p, 'v> {
         }
     }
 
-    /// An entry of the map here whose keys are the user's own: `data[key]`.
+    /// Descends into an entry of a map with user-defined keys, shown as `data[key]`.
     pub(crate) fn key<'b>(&'b self, key: &'b str) -> At<'b, 'v> {
         At {
             part: Part::Key(key),
@@ -54,7 +54,7 @@ impl<'p, 'v> At<'p, 'v> {
         }
     }
 
-    /// The items of the list here.
+    /// Cursors for the items of this list.
     pub(crate) fn each<'b>(&'b self) -> impl Iterator<Item = At<'b, 'v>> {
         let items = self.value.and_then(Value::as_array).into_iter().flatten();
         items.enumerate().map(|(index, value)| At {
@@ -64,38 +64,37 @@ impl<'p, 'v> At<'p, 'v> {
         })
     }
 
-    /// The entries of the map here.
+    /// The entries of this map.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (&'v str, &'v Value)> + use<'v> {
         let fields = self.value.and_then(Value::as_object).into_iter().flatten();
         fields.map(|(key, value)| (key.as_str(), value))
     }
 
-    /// What is here.
     pub(crate) fn value(&self) -> Option<&'v Value> {
         self.value
     }
 
-    /// Whether anything is here.
+    /// Whether the field is present.
     pub(crate) fn exists(&self) -> bool {
         self.value.is_some()
     }
 
-    /// The text here; empty if there is none.
+    /// The string value; empty if it is missing or not a string.
     pub(crate) fn text(&self) -> &'v str {
         self.value.and_then(Value::as_str).unwrap_or("")
     }
 
-    /// The integer here.
+    /// The value, if it is an integer.
     pub(crate) fn int(&self) -> Option<i64> {
         self.value.and_then(Value::as_i64)
     }
 
-    /// Whether `true` is here.
+    /// Whether the value is the boolean `true`.
     pub(crate) fn is_true(&self) -> bool {
         self.value.and_then(Value::as_bool).unwrap_or(false)
     }
 
-    /// How many items or entries are here.
+    /// The length of this list or map; 0 for other values.
     pub(crate) fn len(&self) -> usize {
         match self.value {
             Some(Value::Array(list)) => list.len(),
@@ -105,7 +104,7 @@ impl<'p, 'v> At<'p, 'v> {
     }
 }
 
-/// `spec.containers[0].name`.
+/// Formats the path, such as `spec.containers[0].name`.
 impl fmt::Display for At<'_, '_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(parent) = self.parent {
@@ -125,23 +124,23 @@ impl fmt::Display for At<'_, '_> {
     }
 }
 
-/// Everything that is wrong with an object, each thing once.
+/// The validation errors of an object, without duplicates.
 #[derive(Default)]
 pub(crate) struct Errors {
     causes: Vec<Cause>,
     unlisted: usize,
 }
 
-/// Causes in one answer: nobody reads more, and a large body must not become a larger answer.
+/// Maximum number of causes in one response, so that a large request cannot produce an even larger response.
 const CAUSES_MAX: usize = 128;
 
 impl Errors {
-    /// Something must be here.
+    /// Reports a missing required field.
     pub(crate) fn required(&mut self, at: &At<'_, '_>, detail: &str) {
         self.add("FieldValueRequired", at, "Required value".into(), detail);
     }
 
-    /// What is here is wrong; the detail says what it must be.
+    /// Reports an invalid value. `detail` states the requirement.
     pub(crate) fn invalid(&mut self, at: &At<'_, '_>, detail: &str) {
         match at.value {
             Some(value) => self.invalid_as(at, value, detail),
@@ -149,7 +148,7 @@ impl Errors {
         }
     }
 
-    /// As [`Errors::invalid`], showing something else than what is here.
+    /// Like [`Errors::invalid`], but prints `shown` instead of the field's value.
     pub(crate) fn invalid_as(&mut self, at: &At<'_, '_>, shown: impl Serialize, detail: &str) {
         self.add(
             "FieldValueInvalid",
@@ -159,14 +158,14 @@ impl Errors {
         );
     }
 
-    /// Every one of these problems is one of what is shown.
+    /// Reports `shown` as invalid once for each problem.
     pub(crate) fn problems(&mut self, at: &At<'_, '_>, shown: &str, problems: &[&str]) {
         for problem in problems {
             self.invalid_as(at, shown, problem);
         }
     }
 
-    /// This was said before.
+    /// Reports a duplicate value.
     pub(crate) fn duplicate(&mut self, at: &At<'_, '_>, shown: impl Serialize) {
         self.add(
             "FieldValueDuplicate",
@@ -176,7 +175,7 @@ impl Errors {
         );
     }
 
-    /// This names something that does not exist.
+    /// Reports a reference to something that does not exist.
     pub(crate) fn not_found(&mut self, at: &At<'_, '_>) {
         self.add(
             "FieldValueNotFound",
@@ -186,26 +185,26 @@ impl Errors {
         );
     }
 
-    /// One of these words must be here.
+    /// Requires the value to be one of `words`.
     pub(crate) fn one_of(&mut self, at: &At<'_, '_>, words: &[&str]) {
         if !words.contains(&at.text()) {
             self.not_supported(at, words);
         }
     }
 
-    /// One of these words may be here.
+    /// Requires the value, if present, to be one of `words`.
     pub(crate) fn one_of_if_set(&mut self, at: &At<'_, '_>, words: &[&str]) {
         if at.exists() {
             self.one_of(at, words);
         }
     }
 
-    /// This is none of the words that may stand here.
+    /// Reports an unsupported string and lists the supported ones.
     pub(crate) fn not_supported(&mut self, at: &At<'_, '_>, words: &[&str]) {
         self.unsupported(at, at.text(), words);
     }
 
-    /// This is none of the values that may stand here.
+    /// Reports an unsupported JSON value and lists the supported ones.
     pub(crate) fn none_of(&mut self, at: &At<'_, '_>, values: &[Value]) {
         self.unsupported(at, at.value, values);
     }
@@ -217,18 +216,18 @@ impl Errors {
         self.add("FieldValueNotSupported", at, shown, &detail);
     }
 
-    /// This may not be, though it would be right elsewhere.
+    /// Reports a well-formed value that is not allowed in this context.
     pub(crate) fn forbidden(&mut self, at: &At<'_, '_>, detail: &str) {
         self.add("FieldValueForbidden", at, "Forbidden".into(), detail);
     }
 
-    /// This is longer than so many bytes.
+    /// Reports a value longer than `bytes_max` bytes.
     pub(crate) fn too_long(&mut self, at: &At<'_, '_>, bytes_max: usize) {
         let detail = format!("may not be more than {bytes_max} bytes");
         self.add("FieldValueTooLong", at, "Too long".into(), &detail);
     }
 
-    /// There are more items here than so many.
+    /// Reports a list or map with more than `items_max` items.
     pub(crate) fn too_many(&mut self, at: &At<'_, '_>, items_max: usize) {
         let shown = format!("Too many: {}", at.len());
         let detail = format!("must have at most {items_max} items");
@@ -240,7 +239,7 @@ impl Errors {
             message.push_str(": ");
             message.push_str(detail);
         }
-        // Kubernetes writes the path of the whole object so.
+        // Kubernetes prints the root path as `[]`.
         let field = if matches!(at.part, Part::Root) {
             "[]".into()
         } else {
@@ -258,15 +257,15 @@ impl Errors {
         }
     }
 
-    /// Whether nothing is wrong so far.
+    /// Whether no error has been reported.
     pub(crate) fn is_empty(&self) -> bool {
         self.causes.is_empty()
     }
 
-    /// Nothing, or the 422 that names every wrong field.
+    /// Converts the collected errors into a result.
     ///
     /// # Errors
-    /// If anything is wrong.
+    /// 422 listing the invalid fields, if there are any.
     pub(crate) fn into_result(self, kind: Kind, name: &str) -> Result<(), Status> {
         let Self {
             mut causes,

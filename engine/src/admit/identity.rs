@@ -1,5 +1,4 @@
-//! Whether a request is about the object that it was sent to: its kind, its namespace, its name,
-//! its life (uid) and its version.
+//! Checks that a request body matches its target: kind, namespace, name, UID and resourceVersion.
 
 use serde_json::Value;
 use skiff_api::{Cause, Key, Kind, Object, Reason, Resource, Scope, Status};
@@ -7,7 +6,7 @@ use skiff_api::{Cause, Key, Kind, Object, Reason, Resource, Scope, Status};
 use super::{field, text};
 use crate::State;
 
-/// A body of another kind, or for another namespace than its path, is refused.
+/// Rejects a body whose API version, kind or namespace differs from the request path.
 pub(super) fn check_identity(of: &Resource, namespace: &str, value: &Value) -> Result<(), Status> {
     let info = of.kind().info();
     if !value.is_object() {
@@ -42,13 +41,13 @@ pub(super) fn check_identity(of: &Resource, namespace: &str, value: &Value) -> R
     Ok(())
 }
 
-/// An update must be about the same object, of the same life, and not about an older one.
+/// Checks that an update matches the stored object's kind, namespace, name, UID and resourceVersion.
 pub(super) fn check_same(of: &Resource, old: &Object, value: &Value) -> Result<(), Status> {
     check_identity(of, &old.key().namespace, value)?;
     check_same_life(old, value)
 }
 
-/// The part of that which holds for what names the object, but is of another kind.
+/// Checks only name, UID and resourceVersion. For bodies of a different kind than their target, such as a Binding.
 pub(super) fn check_same_life(old: &Object, value: &Value) -> Result<(), Status> {
     let key = old.key();
     let name = text(value, "metadata", "name");
@@ -66,7 +65,7 @@ pub(super) fn check_same_life(old: &Object, value: &Value) -> Result<(), Status>
     )
 }
 
-/// The uid and the resourceVersion that a request names, if it does, must be the stored ones.
+/// Checks the UID and resourceVersion preconditions. An empty one is skipped.
 pub(super) fn check_life(old: &Object, uid: &str, revision: &str) -> Result<(), Status> {
     let key = old.key();
     let stored = old.meta().uid.as_str();
@@ -82,7 +81,7 @@ pub(super) fn check_life(old: &Object, uid: &str, revision: &str) -> Result<(), 
     Ok(())
 }
 
-/// Nothing new may begin in a namespace that does not exist or is going away.
+/// Rejects new objects in a namespace that does not exist or is terminating.
 pub(super) fn check_namespace(
     kind: Kind,
     namespace: &str,

@@ -1,4 +1,4 @@
-//! Rules for `metadata`, the same for every kind, and what the server writes into it.
+//! Validates `metadata` and sets its server-owned fields, for all kinds.
 
 use std::collections::BTreeSet;
 
@@ -10,9 +10,9 @@ use super::names;
 use super::{Stamp, entry};
 use crate::kinds::rules;
 
-/// All annotations of an object together, keys and values, in bytes.
+/// Size limit of all of an object's annotations, keys and values together, in bytes.
 pub(crate) const ANNOTATIONS_BYTES_MAX: usize = 256 << 10;
-/// What of `generateName` is kept before the suffix, so that the name is a label still.
+/// `generateName` is truncated to this length, so that the name with its suffix is still a valid DNS label.
 const GENERATED_BASE_BYTES_MAX: usize = 58;
 
 const IMMUTABLE: &str = "field is immutable";
@@ -26,7 +26,7 @@ pub(super) const SERVER_OWNED: [&str; 5] = [
     "generation",
 ];
 
-/// Stamps a new object's metadata.
+/// Sets a new object's server-owned metadata, namespace and generated name.
 pub(super) fn stamp_new(kind: Kind, namespace: &str, meta: &mut Map<String, Value>, stamp: &Stamp) {
     for field in SERVER_OWNED
         .into_iter()
@@ -59,7 +59,7 @@ pub(super) fn stamp_new(kind: Kind, namespace: &str, meta: &mut Map<String, Valu
     }
 }
 
-/// Gives an updated object back what only the server writes.
+/// Copies the server-owned metadata from the stored object into an update.
 pub(super) fn restore_owned(old: &Map<String, Value>, meta: &mut Map<String, Value>) {
     meta.remove("resourceVersion");
     meta.remove("selfLink");
@@ -67,7 +67,7 @@ pub(super) fn restore_owned(old: &Map<String, Value>, meta: &mut Map<String, Val
     restore(old, meta, &["namespace", "generateName"]);
 }
 
-/// Gives metadata that came with a status back what a status does not change.
+/// Copies the metadata that a status update may not change from the stored object.
 pub(super) fn restore_beside_status(
     kind: Kind,
     old: &Map<String, Value>,
@@ -87,7 +87,7 @@ fn restore(old: &Map<String, Value>, meta: &mut Map<String, Value>, fields: &[&s
     }
 }
 
-/// Counts a change of what is wished for: of everything but metadata and a status that is written by itself.
+/// Increments `generation` if the desired state changed: any field other than `metadata` and a status subresource.
 pub(super) fn count_generation(of: &Resource, old: &Object, before: &Value, value: &mut Value) {
     let has_status = of.has(Subresource::Status);
     let wish = |object| At::root(object).entries();
@@ -101,7 +101,7 @@ pub(super) fn count_generation(of: &Resource, old: &Object, before: &Value, valu
     }
 }
 
-/// Marks an object as being deleted since `now`, due after `grace_seconds`.
+/// Marks an object for deletion, with `deletionTimestamp` set to `now` plus `grace_seconds`.
 pub(super) fn mark_deleted(value: &mut Value, now: Millis, grace_seconds: i64) {
     let due = Millis(now.0.saturating_add(grace_seconds.saturating_mul(1000)));
     let meta = entry(value, "metadata");
@@ -112,7 +112,7 @@ pub(super) fn mark_deleted(value: &mut Value, now: Millis, grace_seconds: i64) {
     }
 }
 
-/// Checks an object's metadata by itself.
+/// Validates an object's metadata, without comparing it to a stored version.
 pub(super) fn validate(kind: Kind, object: &At<'_, '_>, errors: &mut Errors) {
     let meta = object.field("metadata");
     let name = meta.field("name");
@@ -135,14 +135,14 @@ pub(super) fn validate(kind: Kind, object: &At<'_, '_>, errors: &mut Errors) {
     finalizers(kind, &meta.field("finalizers"), errors);
 }
 
-/// Checks the metadata of a pod template, which names nothing yet.
+/// Validates the metadata of a pod template, which needs no name.
 pub(crate) fn validate_template(meta: &At<'_, '_>, errors: &mut Errors) {
     labels(&meta.field("labels"), errors);
     annotations(&meta.field("annotations"), errors);
     finalizers(Kind::Pod, &meta.field("finalizers"), errors);
 }
 
-/// Checks what of the metadata may not change.
+/// Rejects a name change, and new finalizers on an object that is being deleted.
 pub(super) fn validate_update(old: &Object, object: &At<'_, '_>, errors: &mut Errors) {
     let meta = object.field("metadata");
     if old.meta().deletion.is_some() {
@@ -169,7 +169,7 @@ pub(super) fn validate_update(old: &Object, object: &At<'_, '_>, errors: &mut Er
     }
 }
 
-/// A map of labels, wherever it stands.
+/// Validates a map of labels.
 pub(crate) fn labels(at: &At<'_, '_>, errors: &mut Errors) {
     for (key, value) in at.entries() {
         errors.problems(at, key, &names::qualified(key));
@@ -221,7 +221,8 @@ fn finalizers(kind: Kind, at: &At<'_, '_>, errors: &mut Errors) {
     for one in at.each() {
         let name = one.text();
         errors.problems(&one, name, &names::qualified(name));
-        // Operators name theirs as they like: `resources-finalizer.argocd.argoproj.io`.
+        // Only core kinds require a qualified name. Operators use names such as
+        // `resources-finalizer.argocd.argoproj.io`.
         if kind.info().group.is_empty() && !name.contains('/') && !STANDARD.contains(&name) {
             errors.invalid(
                 &one,

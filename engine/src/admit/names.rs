@@ -1,7 +1,7 @@
-//! The rules for names, labels and other short texts, each with Kubernetes' exact complaint.
-//! Every rule returns what is wrong with a text; nothing if it is right.
+//! Validation of names, labels and other short strings. Each function returns a list of problems in Kubernetes' exact
+//! wording, which is empty if the string is valid.
 
-/// What is wrong with a text.
+/// Validation messages for one string.
 pub(crate) type Problems = Vec<&'static str>;
 
 const LABEL: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters \
@@ -35,7 +35,7 @@ const WILDCARD: &str = "a wildcard DNS-1123 subdomain must start with '*.', foll
 const ENV_NAME: &str = "a valid environment variable name must consist only of printable ASCII \
     characters other than '='";
 
-/// Anything that can be one segment of a path: roles, bindings.
+/// Validates a name that only has to be a single URL path segment, as for roles and bindings.
 pub(crate) fn path_segment(text: &str) -> Problems {
     match text {
         "." | ".." => vec!["may not be '.' or '..'"],
@@ -46,7 +46,7 @@ pub(crate) fn path_segment(text: &str) -> Problems {
     }
 }
 
-/// An RFC 1123 label: namespaces, containers, volumes.
+/// Validates an RFC 1123 label, as for namespaces, containers and volumes.
 pub(crate) fn dns_label(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 63 {
@@ -58,7 +58,7 @@ pub(crate) fn dns_label(text: &str) -> Problems {
     problems
 }
 
-/// A DNS-1035 label: services, whose names may stand first in a name of DNS and in a variable.
+/// Validates a DNS-1035 label. Service names must be one, because they begin DNS names and environment variable names.
 pub(crate) fn dns_1035_label(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 63 {
@@ -70,7 +70,7 @@ pub(crate) fn dns_1035_label(text: &str) -> Problems {
     problems
 }
 
-/// The host of a rule: a subdomain, or one with `*` for its first label.
+/// Validates an Ingress host: a DNS subdomain whose first label may be `*`.
 pub(crate) fn host(text: &str) -> Problems {
     if !text.contains('*') {
         return dns_subdomain(text);
@@ -86,7 +86,7 @@ pub(crate) fn host(text: &str) -> Problems {
     problems
 }
 
-/// A domain name of at least two labels; a dot at its end is allowed.
+/// Validates a domain name with at least two labels. A trailing dot is allowed.
 pub(crate) fn domain(text: &str) -> Problems {
     let text = text.strip_suffix('.').unwrap_or(text);
     let problems = dns_subdomain(text);
@@ -96,7 +96,7 @@ pub(crate) fn domain(text: &str) -> Problems {
     problems
 }
 
-/// An RFC 1123 subdomain: most objects.
+/// Validates an RFC 1123 subdomain, the name format of most kinds.
 pub(crate) fn dns_subdomain(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 253 {
@@ -108,7 +108,7 @@ pub(crate) fn dns_subdomain(text: &str) -> Problems {
     problems
 }
 
-/// The key of a label, an annotation, a taint: a name with an optional domain before it.
+/// Validates a qualified name, `[domain/]name`, as for label, annotation and taint keys.
 pub(crate) fn qualified(text: &str) -> Problems {
     let (prefix, name) = match text.split_once('/') {
         Some((_, rest)) if rest.contains('/') => return vec![QUALIFIED_PARTS],
@@ -140,7 +140,7 @@ const PREFIX: &str = "prefix part a lowercase RFC 1123 subdomain must consist of
     (e.g. 'example.com', regex used for validation is \
     '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
-/// The value of a label or a taint.
+/// Validates the value of a label or a taint.
 pub(crate) fn label_value(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 63 {
@@ -152,7 +152,7 @@ pub(crate) fn label_value(text: &str) -> Problems {
     problems
 }
 
-/// A key of a ConfigMap or a Secret: it may become a file's name.
+/// Validates a ConfigMap or Secret key, which may be used as a file name.
 pub(crate) fn config_key(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 253 {
@@ -170,7 +170,7 @@ pub(crate) fn config_key(text: &str) -> Problems {
     problems
 }
 
-/// The name of an environment variable.
+/// Validates the name of an environment variable.
 pub(crate) fn env_name(text: &str) -> Problems {
     let right = text
         .bytes()
@@ -182,7 +182,7 @@ pub(crate) fn env_name(text: &str) -> Problems {
     }
 }
 
-/// The name of a container's port, also where something points to it.
+/// Validates a container port's name, or a reference to one.
 pub(crate) fn port_name(text: &str) -> Problems {
     let mut problems = Vec::new();
     if text.len() > 15 {

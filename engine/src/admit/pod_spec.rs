@@ -12,22 +12,22 @@ use super::{
 use crate::kinds::{limits, rules, validate_additions, validate_resize};
 use crate::ownership::Writer;
 
-/// Admits new resources for the containers of a pod. Only the spec of the value counts; metadata and
-/// status stay as they are.
+/// Admits an in-place resize of a pod's containers. Only the body's `spec` is used; metadata and status are preserved.
 ///
 /// # Errors
-/// 400 if the value is another object's, 409 if it names another uid or an older resourceVersion, 422
-/// for wrong amounts and for every other change of the spec, 403 for amounts beyond a LimitRange.
+/// 400 if the body is for a different object. 409 if its UID or resourceVersion does not match. 422 for invalid
+/// quantities or any other change to the spec. 403 if a LimitRange is violated.
 pub fn resize(old: &Object, value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let (new, owners) = change(old, value, request, Subresource::Resize, validate_resize)?;
     limits::admit(request.state, &old.key().namespace, &old.key().name, &new)?;
     finish_with(Kind::Pod, new, owners)
 }
 
-/// Admits more ephemeral containers. Only their list in the value counts.
+/// Admits additional ephemeral containers. Only the body's `spec.ephemeralContainers` is used.
 ///
 /// # Errors
-/// 400 and 409 as for [`resize`], 422 for a wrong, changed or missing container, 403 if Pod Security refuses.
+/// 400 and 409 as for [`resize`], 422 for an invalid, changed or removed container, 403 if Pod Security rejects the
+/// pod.
 pub fn ephemeral_containers(
     old: &Object,
     mut value: Value,
@@ -48,7 +48,8 @@ pub fn ephemeral_containers(
     Ok(object)
 }
 
-/// The pod with the spec of the value, and its `managedFields`.
+/// Replaces the pod's spec with the one in `value` and validates the result. Returns the new pod and its
+/// `managedFields`.
 fn change(
     old: &Object,
     mut value: Value,
@@ -63,7 +64,7 @@ fn change(
     let before = old.to_value();
     let mut new = before.clone();
     *entry(&mut new, "spec") = std::mem::take(entry(&mut value, "spec"));
-    // Who owns what was decided when it was applied.
+    // Server-side apply has already computed the field ownership.
     if request.writer == Writer::Applier
         && let Some(owners) = entry(&mut value, "metadata").remove("managedFields")
     {

@@ -8,7 +8,7 @@ use super::identity::check_same_life;
 use super::{Request, field, finish_with, metadata};
 use crate::kinds::{custom, pod_selector};
 
-/// The Scale of an object that has one.
+/// Builds the Scale of an object that has the `scale` subresource.
 #[must_use]
 pub fn read_scale(of: &Resource, object: &Object) -> Value {
     let (value, paths) = (object.to_value(), of.scale_paths());
@@ -40,11 +40,11 @@ pub fn read_scale(of: &Resource, object: &Object) -> Value {
     })
 }
 
-/// Admits a Scale: the workload with the replica count that it asks for.
+/// Admits a Scale and returns the workload with the requested replica count.
 ///
 /// # Errors
-/// 400 if it is no Scale or another object's, 409 if it names another uid or an older
-/// resourceVersion, 422 for a negative count.
+/// 400 if the body is not a Scale or is for a different object, 409 if its UID or resourceVersion does not match, 422
+/// for a negative count.
 pub fn scale(old: &Object, value: Value, request: &Request<'_>) -> Result<Object, Status> {
     let kind = field(&value, "kind");
     if !matches!(kind, "" | "Scale") {
@@ -77,7 +77,7 @@ pub fn scale(old: &Object, value: Value, request: &Request<'_>) -> Result<Object
     finish_with(old.kind(), new, owners)
 }
 
-/// A dotted path as a JSON pointer.
+/// Converts a dotted path to a JSON pointer.
 fn pointer(path: &str) -> String {
     path.replace('.', "/")
 }
@@ -103,7 +103,8 @@ fn negative(name: &str, replicas: i64) -> Status {
     status
 }
 
-/// A `metav1.LabelSelector` as a query: `app=web,tier in (a,b)`. Custom resources have it as one already.
+/// Formats a `metav1.LabelSelector` as a selector string: `app=web,tier in (a,b)`. Custom resources already store a
+/// string.
 fn selector_text(selector: &Value) -> String {
     if let Some(text) = selector.as_str() {
         return text.to_owned();

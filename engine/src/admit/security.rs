@@ -1,5 +1,5 @@
-//! Pod Security at the door. Pods beyond the level of their namespace are refused, and so are labels
-//! that name no level. Templates of pods are warned of: their pods will be refused.
+//! Pod Security admission. Rejects pods that violate their namespace's level, and invalid Pod Security labels on
+//! namespaces. Pod templates only get a warning, because their pods will be rejected later.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,19 @@ use crate::State;
 use crate::kinds::rules;
 use crate::pod_security::{Detail, Level, Policy, Standard, refusal};
 
-/// Pods that a new level is compared with; Kubernetes' own bound.
+/// Maximum number of existing pods checked against a new level. Same limit as in Kubernetes.
 const PODS_MAX: usize = 3000;
 
-/// What is said of an admitted object, without keeping anybody from anything.
+/// Non-blocking Pod Security findings for an admitted object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remarks {
-    /// For whoever asked.
+    /// Warnings returned to the client.
     pub warnings: Vec<String>,
-    /// For the server's log.
+    /// The violation of the `audit` level, for the server's log.
     pub audit: Option<String>,
 }
 
-/// Checks the labels of a namespace, unless they are as wrong as before.
+/// Validates a namespace's Pod Security labels. Passes if the stored object has exactly the same errors.
 pub(super) fn validate_labels(
     kind: Kind,
     before: Option<&Value>,
@@ -48,10 +48,10 @@ pub(super) fn validate_labels(
     }
 }
 
-/// Refuses a pod that its namespace does not take. One that exists may change in all but its images.
+/// Rejects a pod that violates its namespace's `enforce` level. Updates are only checked if they change an image.
 ///
 /// # Errors
-/// 403 that names everything that the pod may not ask for.
+/// 403 listing all violations.
 pub(super) fn admit_pod(
     state: &State,
     before: Option<&Object>,
@@ -87,7 +87,7 @@ fn images(pod: &Value) -> Vec<Option<&Value>> {
     containers.map(|container| container.get("image")).collect()
 }
 
-/// What Pod Security says of a new or changed object that was admitted.
+/// The Pod Security warnings and audit message for an admitted create or update.
 #[must_use]
 pub fn remarks(state: &State, before: Option<&Object>, now: &Object) -> Remarks {
     if let (Kind::Namespace, Some(before)) = (now.kind(), before) {
@@ -119,7 +119,7 @@ pub fn remarks(state: &State, before: Option<&Object>, now: &Object) -> Remarks 
     }
 }
 
-/// Names the pods that run already and would be refused by a stricter level.
+/// Warnings that list the existing pods which violate a namespace's new, stricter `enforce` level.
 fn existing_pods(state: &State, before: &Object, now: &Object) -> Vec<String> {
     let defaults = Policy::defaults(state);
     let enforced = |namespace: &Object| {
@@ -132,7 +132,7 @@ fn existing_pods(state: &State, before: &Object, now: &Object) -> Vec<String> {
         return Vec::new();
     }
     let name = &now.key().name;
-    // How many pods have the same violations, and the first of them.
+    // Maps each set of violations to the first pod that has it and the number of such pods.
     let mut found: BTreeMap<String, (&str, usize)> = BTreeMap::new();
     for pod in state.list(Kind::Pod, Some(name)).take(PODS_MAX) {
         if let Some(violations) = new.violations(&pod.to_value(), Detail::Short) {

@@ -1,4 +1,4 @@
-//! `spec.behavior`: stabilisation windows and limits on the rate of change, and the history that both need.
+//! `spec.behavior`: stabilization windows and scaling rate limits, and the history that both need.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::metric::milli;
 use super::ratio::Baseline;
 use crate::admit::{entry, fill};
 
-/// A new history allows no scaling down for so long: every gateway has reported by then.
+/// No scale-down happens until a history is this old, so that every gateway has had time to report.
 pub(super) const WARM_UP: Duration = Duration::from_secs(8);
 
 /// Fills in Kubernetes' defaults.
@@ -32,31 +32,31 @@ pub(crate) fn complete(behavior: &mut Value) {
     }
 }
 
-/// What a leader has seen of one autoscaler. Times are those of the leader's monotonic clock.
+/// The recent history of one autoscaler. Times are on the leader's monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct History {
     pub(super) target: Uid,
     pub(super) began: Duration,
     /// How long before `began` the target was last scaled.
     pub(super) scaled_before: Option<Duration>,
-    /// When the target was last known to be needed.
+    /// The last time the target was busy. The idle time for scale-to-zero is measured from here.
     pub(super) needed: Duration,
-    /// When the figures in the status are to be renewed.
+    /// When `status.currentMetrics` is next refreshed.
     pub(super) figures_due: Duration,
-    /// Oldest first.
+    /// Recent passes, oldest first.
     pub(super) passes: VecDeque<Pass>,
 }
 
 #[derive(Debug)]
 pub(super) struct Pass {
     at: Duration,
-    /// The count that the pass found.
+    /// The target's replica count at this pass.
     replicas: i64,
     recommended: i64,
 }
 
 impl History {
-    /// The passes of the last while, oldest first. The current pass is always among them.
+    /// The passes within `time` before `now`, oldest first. Always includes the current pass.
     fn within(&self, time: Duration, now: Duration) -> impl Iterator<Item = &Pass> {
         self.passes
             .iter()
@@ -64,7 +64,7 @@ impl History {
     }
 }
 
-/// A complete `spec.behavior`.
+/// `spec.behavior` with defaults applied.
 pub(super) struct Behavior {
     up: Value,
     down: Value,
@@ -93,8 +93,8 @@ impl Behavior {
         self.down["selectPolicy"] != "Disabled"
     }
 
-    /// Records a recommendation, and returns the count that all recommendations in the windows agree on.
-    /// The time before the history began counts as a recommendation to stay.
+    /// Records a recommendation and returns the stabilized count: the smallest change that all recommendations in the
+    /// window support. Any part of the window before the history began counts as "no change".
     pub(super) fn stabilize(
         &self,
         history: &mut History,
@@ -140,7 +140,7 @@ impl Behavior {
         };
         let steps = items(rules, "/policies").iter().map(|policy| {
             let age = now.saturating_sub(history.began);
-            // An earlier leader may have used up this period.
+            // A previous leader scaled within this period and may have used up its allowance.
             if history
                 .scaled_before
                 .is_some_and(|before| before.saturating_add(age) < period(policy))

@@ -1,4 +1,4 @@
-//! One decision of one autoscaler: the new count, and the conditions and Events that explain it.
+//! One evaluation of one autoscaler: the new replica count, and the conditions and Events that explain it.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -19,20 +19,21 @@ use crate::{Draft, Stamper, State, Write};
 const ABLE: &str = "AbleToScale";
 const ACTIVE: &str = "ScalingActive";
 const LIMITED: &str = "ScalingLimited";
-/// True if the autoscaler has removed the last pod. A target that a user has scaled to zero stays there.
+/// Condition that is true if the autoscaler itself scaled to zero. A target that a user scaled to zero is not scaled up
+/// again.
 const ASLEEP: &str = "ScaledToZero";
 
-/// New figures alone are written to the log no more often than this.
+/// Minimum interval between status writes that only update `currentMetrics`.
 const FIGURES_EVERY: Duration = Duration::from_secs(14);
 
-/// A decision that is being made.
+/// An evaluation in progress, collecting its writes.
 pub(super) struct Decision<'a, 's> {
     state: &'a State,
     autoscaler: &'a Object,
     stamper: &'s mut Stamper,
-    /// The autoscaler as it is stored.
+    /// The stored autoscaler.
     value: Value,
-    /// Its new status.
+    /// The autoscaler's new status.
     status: Value,
     scaling: Option<Write>,
     events: Vec<Write>,
@@ -89,14 +90,14 @@ impl<'a, 's> Decision<'a, 's> {
         );
     }
 
-    /// Decides for a target without replicas.
+    /// Evaluates a target that has zero replicas.
     pub(super) fn at_zero(&mut self, target: &Target<'_>, traffic: &Traffics) {
         if !self.is_asleep() {
             return self.say(
                 ACTIVE,
                 false,
                 "ScalingDisabled",
-                "the target was scaled to zero by hand",
+                "the target was scaled to zero manually",
             );
         }
         let is_held = |service| {
@@ -106,8 +107,8 @@ impl<'a, 's> Decision<'a, 's> {
                 .is_some_and(|traffic| traffic.is_held)
         };
         let why = match zero_after(&self.value) {
-            None => "scaling to zero was switched off",
-            Some(_) if services(&self.value).any(is_held) => "a request waits",
+            None => "scaling to zero was disabled",
+            Some(_) if services(&self.value).any(is_held) => "a request is waiting",
             Some(_) => return,
         };
         if self.scale(target, self.bounds().0, why) {
@@ -115,7 +116,7 @@ impl<'a, 's> Decision<'a, 's> {
         }
     }
 
-    /// Decides for a target with replicas.
+    /// Evaluates a target that has at least one replica.
     pub(super) fn running(
         &mut self,
         target: &Target<'a>,
@@ -154,7 +155,7 @@ impl<'a, 's> Decision<'a, 's> {
                     ASLEEP,
                     true,
                     "NoRequests",
-                    "the next request through a gateway starts the pods",
+                    "the next request through a gateway will start the pods",
                 );
             }
         } else if desired > replicas {
@@ -168,7 +169,8 @@ impl<'a, 's> Decision<'a, 's> {
         }
     }
 
-    /// The highest recommendation with its metric's name, and `currentMetrics`. An unknown metric forbids scaling down.
+    /// Returns the highest recommendation with its metric's name, and the new `currentMetrics`. If any metric is
+    /// unavailable, only scaling up is allowed.
     fn recommend(&mut self, inputs: &Inputs<'_>) -> (Option<(i64, String)>, Value) {
         let (mut highest, mut failure, mut current) = (None, None, Vec::new());
         for metric in items(inputs.autoscaler, "/spec/metrics") {
@@ -190,7 +192,7 @@ impl<'a, 's> Decision<'a, 's> {
                 ACTIVE,
                 true,
                 "ValidMetricFound",
-                &format!("the replica count follows {name}"),
+                &format!("the replica count was calculated from {name}"),
             );
         } else if let Some(why) = failure {
             self.fail(ACTIVE, &why);
@@ -198,7 +200,7 @@ impl<'a, 's> Decision<'a, 's> {
         (highest, current.into())
     }
 
-    /// Applies windows, bounds and policies to a recommendation.
+    /// Applies the stabilization windows, `minReplicas`/`maxReplicas` and the scaling policies to a recommendation.
     fn damp(
         &mut self,
         behavior: &Behavior,
@@ -227,26 +229,33 @@ impl<'a, 's> Decision<'a, 's> {
         let bounded = stable.clamp(min, max);
         let desired = behavior.limit(history, now, replicas, bounded);
         let (reason, message) = match (desired.cmp(&bounded), bounded.cmp(&stable)) {
-            (Ordering::Less, _) => ("ScaleUpLimit", "behavior.scaleUp allows no more pods now"),
+            (Ordering::Less, _) => (
+                "ScaleUpLimit",
+                "scaling up is rate-limited by behavior.scaleUp",
+            ),
             (Ordering::Greater, _) => (
                 "ScaleDownLimit",
-                "behavior.scaleDown keeps more pods for now",
+                "scaling down is rate-limited by behavior.scaleDown",
             ),
             (_, Ordering::Less) => (
                 "TooManyReplicas",
-                "the metrics ask for more than maxReplicas",
+                "the desired replica count is more than maxReplicas",
             ),
             (_, Ordering::Greater) => (
                 "TooFewReplicas",
-                "the metrics ask for less than minReplicas",
+                "the desired replica count is less than minReplicas",
             ),
-            (_, Ordering::Equal) => ("DesiredWithinRange", "no bound or policy limits the count"),
+            (_, Ordering::Equal) => (
+                "DesiredWithinRange",
+                "the desired count is within the acceptable range",
+            ),
         };
         self.say(LIMITED, desired != stable, reason, message);
         desired
     }
 
-    /// Whether the target is to go to zero. A Service on which no gateway reports counts as busy.
+    /// Whether the target has been idle long enough to scale to zero. A Service that no gateway reports on counts as
+    /// busy.
     fn is_idle(&self, figures: &Figures, history: &mut History, is_needed: bool) -> bool {
         let idle = |service| {
             figures
@@ -269,7 +278,7 @@ impl<'a, 's> Decision<'a, 's> {
         (min, int(&self.value, "/spec/maxReplicas").max(min))
     }
 
-    /// Returns whether the target admits the count.
+    /// Scales the target to `replicas`. Returns false if admission rejects the new count.
     fn scale(&mut self, target: &Target<'_>, replicas: i64, why: &str) -> bool {
         self.status["desiredReplicas"] = replicas.into();
         match target.scale(self.state, replicas, self.stamper) {
@@ -285,7 +294,7 @@ impl<'a, 's> Decision<'a, 's> {
         self.scaling.is_some()
     }
 
-    /// Sets a condition. Only the last call for a type counts.
+    /// Sets a condition. If called repeatedly for one type, only the last call takes effect.
     fn say(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
         let stored = condition::find(&self.value["status"], kind);
         if let Some((entry, stored)) = condition::find_mut(&mut self.status, kind).zip(stored) {
@@ -304,7 +313,7 @@ impl<'a, 's> Decision<'a, 's> {
         );
     }
 
-    /// Makes a condition false, with an Event if the reason is new.
+    /// Sets a condition to false, and records a warning Event if its reason changed.
     fn fail(&mut self, kind: &str, (reason, message): &Why) {
         if condition::find(&self.value["status"], kind)
             .is_none_or(|stored| stored["reason"] != *reason)
@@ -326,7 +335,8 @@ impl<'a, 's> Decision<'a, 's> {
             .push(event::record(self.state, &note, self.stamper));
     }
 
-    /// Count, status and Events as one group: a target is never at zero without [`ASLEEP`].
+    /// Groups the scale, status and Event writes atomically, so that the autoscaler never scales to zero without
+    /// setting [`ASLEEP`].
     pub(super) fn writes(self) -> Option<Write> {
         let status = Draft::of(self.autoscaler)
             .with("status", self.status)

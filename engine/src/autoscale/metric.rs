@@ -1,4 +1,4 @@
-//! What one metric of an autoscaler recommends. Amounts are in thousandths of their unit.
+//! Computes the replica recommendation for one metric. Quantities are in thousandths of their unit.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use skiff_api::{Millis, Object, Phase, PodView, quantity};
 use super::ratio::{Baseline, Load, Reading, Sample, whole};
 use super::{Figures, Why};
 
-/// The supported types of metrics, each with the field that describes it.
+/// The supported metric types, each with the name of its source field.
 pub(crate) const SOURCES: [(&str, &str); 3] = [
     ("ContainerResource", "containerResource"),
     ("Object", "object"),
     ("Resource", "resource"),
 ];
 
-/// So long after its start, a pod's CPU counts only if the pod was ready throughout the measurement.
+/// For this long after a pod starts, its CPU usage counts only if it was ready for the whole measurement window.
 const INITIALIZATION: Duration = Duration::from_secs(300);
-/// A pod that is unready since so shortly after its start has never been ready.
+/// A pod that became unready within this time of its start is treated as never having been ready.
 const READINESS_DELAY: Duration = Duration::from_secs(30);
 
 pub(crate) fn source_field(kind: &str) -> Option<&'static str> {
@@ -38,7 +38,7 @@ pub(super) fn service(autoscaler: &Value, source: &Value) -> String {
     )
 }
 
-/// The outcome of one metric.
+/// The result of evaluating one metric.
 pub(super) struct Recommendation {
     pub(super) replicas: i64,
     /// The metric's name.
@@ -47,7 +47,7 @@ pub(super) struct Recommendation {
     pub(super) status: Value,
 }
 
-/// What the metrics of an autoscaler are computed from.
+/// The inputs for evaluating an autoscaler's metrics.
 pub(super) struct Inputs<'a> {
     pub(super) autoscaler: &'a Value,
     pub(super) pods: &'a [&'a Object],
@@ -90,7 +90,7 @@ impl Inputs<'_> {
         let service = service(self.autoscaler, source);
         let Some(traffic) = self.figures.traffic.0.get(&service) else {
             return Err(format!(
-                "no gateway reports on Service {service} yet; an Ingress has to lead to it"
+                "no gateway has reported metrics for Service {service} yet; check that an Ingress routes to it"
             ));
         };
         let (field, load, shown) = if source["metric"]["name"] == REQUESTS {
@@ -106,7 +106,7 @@ impl Inputs<'_> {
             let target = milli(&source["target"]["value"]).unwrap_or(0.0);
             let pods = self.ready_pods() as f64;
             if pods == 0.0 || (traffic.requests > 0 && traffic.answers == 0) {
-                return Err(format!("no pod of Service {service} answers"));
+                return Err(format!("no pod of Service {service} is responding"));
             }
             ("value", Load { used, target, pods }, used)
         };
@@ -122,7 +122,7 @@ impl Inputs<'_> {
         let (replicas, load) = self
             .baseline
             .for_pods(&samples)
-            .ok_or("no ready pod has been measured")?;
+            .ok_or("no metrics are available for any ready pod")?;
         let mean = whole(load.used / load.pods);
         let mut current = match source["name"] == "cpu" {
             true => json!({"averageValue": quantity::format_millicores(mean)}),
@@ -220,7 +220,7 @@ impl Inputs<'_> {
     }
 }
 
-/// A quantity in thousandths.
+/// Parses a quantity into thousandths of its unit.
 pub(super) fn milli(quantity: &Value) -> Option<f64> {
     Some(quantity::millicores(quantity.as_str()?).ok()? as f64)
 }

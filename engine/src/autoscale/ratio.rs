@@ -1,28 +1,28 @@
-//! From the ratio of a metric and its target to a number of replicas, by Kubernetes' algorithm.
+//! Kubernetes' autoscaling algorithm: derives a replica count from the ratio of a metric to its target.
 
 use std::iter::Sum;
 
-/// What is known of the usage of a pod.
+/// A pod's measured usage, or why there is none.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Reading {
     Used(f64),
-    /// The pod is starting: its usage says nothing about the load.
+    /// The pod is starting, so its usage does not reflect the load.
     Unready,
-    /// The pod's node has sent no figures.
+    /// The pod's node has not reported metrics for it.
     Missing,
 }
 
-/// One pod under one metric.
+/// One pod's reading for one metric.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) reading: Reading,
-    /// What the pod should use.
+    /// The pod's target usage.
     pub(super) target: f64,
-    /// What the pod is assumed to use if its figures are missing and the others are below their target.
+    /// The usage assumed on scale-down if the pod's metrics are missing.
     pub(super) assumed: f64,
 }
 
-/// Usage and target of some pods together.
+/// Total usage and total target of a set of pods.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     pub(super) used: f64,
@@ -30,7 +30,7 @@ pub(super) struct Load {
     pub(super) pods: f64,
 }
 
-/// The current count, and the deviations from the target that leave it as it is.
+/// The current replica count, and the tolerances within which it does not change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Baseline {
     pub(super) replicas: i64,
@@ -50,7 +50,8 @@ impl Sum<(f64, f64)> for Load {
 }
 
 impl Baseline {
-    /// The count at which a load meets its target. A high load never lowers the count, and a low one never raises it.
+    /// The replica count at which the load meets its target. A load above target never lowers the count, and one below
+    /// never raises it.
     pub(super) fn for_load(&self, load: Load) -> i64 {
         let needed = whole((load.used * load.pods / load.target).ceil());
         match load.used / load.target {
@@ -60,7 +61,8 @@ impl Baseline {
         }
     }
 
-    /// The count for some pods, and the load of the measured ones. The other pods count against any change.
+    /// The recommended count, and the load of the measured pods. Unmeasured pods are assumed to have a usage that
+    /// dampens the change.
     pub(super) fn for_pods(&self, samples: &[Sample]) -> Option<(i64, Load)> {
         let load = |guess: fn(&Sample) -> Option<f64>| -> Load {
             let used = |sample: &Sample| match sample.reading {

@@ -1,4 +1,4 @@
-//! The workload of an autoscaler, seen through its `scale` subresource.
+//! An autoscaler's target workload, accessed through its `scale` subresource.
 
 use serde_json::{Value, json};
 use skiff_api::json::{int, namespace, text};
@@ -12,14 +12,14 @@ use crate::{Stamper, State, Write};
 /// An object that can be scaled.
 pub(super) struct Target<'a> {
     pub(super) object: &'a Object,
-    /// The count in its `spec`.
+    /// The desired replica count.
     pub(super) replicas: i64,
     of: Resource,
     selector: String,
 }
 
 impl<'a> Target<'a> {
-    /// Follows `scaleTargetRef`. An autoscaler reaches nothing outside of its namespace.
+    /// Resolves `scaleTargetRef`, only within the autoscaler's namespace.
     pub(super) fn find(state: &'a State, autoscaler: &Value) -> Result<Self, Why> {
         let reference = &autoscaler["spec"]["scaleTargetRef"];
         let [version, kind, name] =
@@ -33,7 +33,7 @@ impl<'a> Target<'a> {
         });
         let of = found.ok_or_else(|| {
             failed(format!(
-                "{kind} of {version:?} is no namespaced kind with a scale subresource"
+                "{kind} in {version:?} is not a namespaced kind with a scale subresource"
             ))
         })?;
         let object = state.get(&Key::new(of.kind(), namespace(autoscaler), name));
@@ -47,7 +47,8 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Its pods, without those that have ended, are deleted, or were replaced because their node is lost.
+    /// The target's pods, excluding those that have terminated, are being deleted, or were replaced because their node
+    /// is unreachable.
     pub(super) fn pods(&self, state: &'a State) -> Result<Vec<&'a Object>, Why> {
         let key = self.object.key();
         let selector = LabelSelector::parse(&self.selector)
@@ -56,7 +57,7 @@ impl<'a> Target<'a> {
         let selector = selector.ok_or_else(|| {
             (
                 "InvalidSelector",
-                format!("the scale of {key} has no valid selector"),
+                format!("the scale subresource of {key} has no valid selector"),
             )
         })?;
         let pods = state.list(Kind::Pod, Some(&key.namespace)).filter(|pod| {
@@ -69,7 +70,7 @@ impl<'a> Target<'a> {
         Ok(pods.collect())
     }
 
-    /// The write that sets the count. The schema of a custom resource may refuse it.
+    /// Builds the write that sets the replica count. A custom resource's schema may reject it.
     pub(super) fn scale(
         &self,
         state: &State,

@@ -1,39 +1,37 @@
-//! Whether one share of requests is larger than another by more than a margin, or only looks so.
+//! Tests whether one request rate exceeds another by more than a margin, with statistical significance.
 //!
-//! The difference of the two shares has a lower confidence bound: Newcombe's hybrid score interval
-//! (R. G. Newcombe, Interval estimation for the difference between independent proportions, Statistics
-//! in Medicine 17, 1998, method 10), which is made of Wilson's intervals of both shares. Unlike the
-//! textbook's normal approximation it holds for few requests and for shares near nothing, which is
-//! where canaries are: of 50 requests, one or two that fail prove nothing, and four do.
+//! The lower confidence bound of the difference is Newcombe's hybrid score interval (R. G. Newcombe, Interval
+//! estimation for the difference between independent proportions, Statistics in Medicine 17, 1998, method 10), built
+//! from the Wilson intervals of both rates. Unlike the normal approximation, it is valid for small samples and rates
+//! near zero, which are typical of canaries: of 50 requests, one or two failures are not significant, but four are.
 
-/// Standard deviations between an estimate and its bound; three are one chance in 740.
+/// The z-score of the confidence bound. 3 is a one-sided false-positive rate of 1 in 740.
 ///
-/// A step is looked at every second, and each look is another chance to be wrong: with the customary
-/// 1.6, a canary that is only just within what is allowed would be rolled back in one case of four or
-/// five; with this, in one or two of a hundred. A test counts it.
+/// A step is evaluated every second, and repeated testing adds false positives. With the usual 1.6, a canary just
+/// within the margin would be rolled back in 20-25% of cases; with 3, in 1-2%. A test measures this.
 const Z: f64 = 3.0;
 
-/// So many of so many requests.
+/// A proportion of requests: `hits` out of `of`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     hits: u64,
     of: u64,
 }
 
-/// What two shares say.
+/// The result of comparing the canary's rate with the stable version's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
-    /// It is not larger by more than the margin, as far as one can see.
+    /// The observed difference is within the margin.
     None,
-    /// It is larger, but that may be chance.
+    /// The difference exceeds the margin, but is not significant.
     Unclear,
-    /// It is larger.
+    /// The difference significantly exceeds the margin.
     Sure,
 }
 
 impl Share {
     pub(super) fn new(hits: u64, of: u64) -> Self {
-        // Counters are read one after the other: an error may be counted before its request.
+        // The counters are not read atomically, so an error may be counted before its request.
         let hits = hits.min(of);
         Self { hits, of }
     }
@@ -42,16 +40,16 @@ impl Share {
         self.of == 0
     }
 
-    /// The share, 0 of nothing.
+    /// The proportion as a fraction; 0 if there were no requests.
     fn estimate(self) -> f64 {
         if self.is_of_nothing() {
             return 0.0;
         }
-        // Beyond 2^53 requests, one more or less makes no difference.
+        // The precision loss above 2^53 requests does not matter.
         self.hits as f64 / self.of as f64
     }
 
-    /// In words, `whose` being the requests' owner: `7.0 % of its 57`.
+    /// Formats the proportion as `7.0 % of its 57`, where `whose` is `its`.
     pub(super) fn in_words(self, whose: &str) -> String {
         format!("{:.1} % of {whose} {}", self.estimate() * 100.0, self.of)
     }
@@ -67,8 +65,7 @@ impl Share {
     }
 }
 
-/// Compares the canary's share with the stable version's. Without requests to that, its share
-/// counts as 0: then the canary's own share is held against the margin.
+/// Compares the canary's rate with the stable version's. If the stable version had no requests, its rate counts as 0.
 pub(super) fn weigh(canary: Share, stable: Share, margin: f64) -> Evidence {
     if canary.is_of_nothing() {
         return Evidence::None;

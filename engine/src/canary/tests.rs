@@ -50,8 +50,8 @@ fn judged(settings: &Settings, weight_percent: u8, age: u64, stable: &str, canar
 
 #[test]
 fn a_step_goes_on_until_it_can_be_judged() {
-    let few = "wait: it has got too few requests to be judged";
-    let young = "wait: its time is not over";
+    let few = "wait: it has received too few requests to be evaluated";
+    let young = "wait: the step's interval has not elapsed";
     let cases = [
         // name, weight, age, failed/all of stable, of the canary
         ("good", 10, 60, "0/900", "0/100", "20 %"),
@@ -81,7 +81,7 @@ fn a_step_is_judged_by_errors() {
         (
             "one error may be chance",
             ("0/900", "1/50"),
-            "wait: 2.0 % of its 50 requests failed, 0.0 % of the stable version's 900, which may be chance",
+            "wait: 2.0 % of its 50 requests failed, 0.0 % of the stable version's 900; not yet statistically significant",
         ),
         (
             "and is within what is allowed later",
@@ -98,7 +98,7 @@ fn a_step_is_judged_by_errors() {
         (
             "bad, and nothing beside it",
             ("0/0", "9/100"),
-            "roll back: 9.0 % of its 100 requests failed, and there were none to the stable version",
+            "roll back: 9.0 % of its 100 requests failed, and the stable version received none",
         ),
         (
             "errors are counted before their requests",
@@ -129,13 +129,13 @@ fn a_step_is_judged_by_latency() {
             "twice as slow",
             "0/900 900x100ms",
             "0/100 100x200ms",
-            "roll back: p99 of its answers is 229 ms, of the stable version's 114 ms",
+            "roll back: its p99 latency is 229 ms, compared with 114 ms for the stable version",
         ),
         (
             "a slow tail",
             "0/900 900x100ms",
             "0/100 8x900ms 92x90ms",
-            "roll back: p99 of its answers is 917 ms, of the stable version's 114 ms",
+            "roll back: its p99 latency is 917 ms, compared with 114 ms for the stable version",
         ),
         (
             "the same slow tail",
@@ -147,7 +147,7 @@ fn a_step_is_judged_by_latency() {
             "one slow answer proves nothing",
             "0/900 900x100ms",
             "0/50 1x900ms 49x90ms",
-            "wait: p99 of its answers is 917 ms, of the stable version's 114 ms, which may be chance",
+            "wait: its p99 latency is 917 ms, compared with 114 ms for the stable version; not yet statistically significant",
         ),
         (
             "one of a hundred is what p99 leaves out",
@@ -166,7 +166,7 @@ fn a_step_is_judged_by_latency() {
             "too little to compare with",
             "0/3 3x100ms",
             "0/100 20x200ms 80x90ms",
-            "wait: p99 of its answers is 229 ms, of the stable version's 114 ms, which may be chance",
+            "wait: its p99 latency is 229 ms, compared with 114 ms for the stable version; not yet statistically significant",
         ),
     ];
     for (name, stable, canary, expected) in cases {
@@ -199,12 +199,12 @@ fn settings_decide_what_is_allowed() {
         (
             "a longer one",
             vec![("errors", "10"), ("latency", "200"), ("interval", "2m")],
-            "wait: its time is not over",
+            "wait: the step's interval has not elapsed",
         ),
         (
             "more requests",
             vec![("requests", "101")],
-            "wait: it has got too few requests to be judged",
+            "wait: it has received too few requests to be evaluated",
         ),
     ];
     for (name, pairs, expected) in cases {

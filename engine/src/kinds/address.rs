@@ -1,4 +1,4 @@
-//! Addresses and ranges of addresses, as text.
+//! Validation of IP addresses and CIDR ranges.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use crate::admit::field::{At, Errors};
 const NO_ADDRESS: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
 const NO_RANGE: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
-/// An address of either family.
+/// Validates and parses an IPv4 or IPv6 address.
 pub(super) fn address(at: &At<'_, '_>, errors: &mut Errors) -> Option<IpAddr> {
     let parsed = at.text().parse().ok();
     if parsed.is_none() {
@@ -16,14 +16,14 @@ pub(super) fn address(at: &At<'_, '_>, errors: &mut Errors) -> Option<IpAddr> {
     parsed
 }
 
-/// An address that traffic can be sent to.
+/// Validates an IP address that traffic can be sent to.
 pub(super) fn target(at: &At<'_, '_>, errors: &mut Errors) {
     if let Some(address) = address(at, errors) {
         ordinary(at, address, errors);
     }
 }
 
-/// An IPv4 address that traffic can be sent to.
+/// Validates an IPv4 address that traffic can be sent to.
 pub(super) fn target_v4(at: &At<'_, '_>, errors: &mut Errors) {
     match at.text().parse() {
         Ok(address) => ordinary(at, IpAddr::V4(address), errors),
@@ -31,7 +31,7 @@ pub(super) fn target_v4(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// An IPv6 address that traffic can be sent to.
+/// Validates an IPv6 address that traffic can be sent to.
 pub(super) fn target_v6(at: &At<'_, '_>, errors: &mut Errors) {
     match at.text().parse() {
         Ok(address) => ordinary(at, IpAddr::V6(address), errors),
@@ -39,8 +39,8 @@ pub(super) fn target_v6(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Addresses that mean another machine to everybody who reads them lead nowhere, or to a host's
-/// own secrets.
+/// Rejects unspecified, loopback and link-local addresses. They mean something different on each host, and could expose
+/// host-local services.
 fn ordinary(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
     if address.is_unspecified() {
         errors.invalid(at, &format!("may not be unspecified ({})", at.text()));
@@ -68,7 +68,7 @@ fn ordinary(at: &At<'_, '_>, address: IpAddr, errors: &mut Errors) {
     }
 }
 
-/// A range of addresses: its first address and the length of its prefix.
+/// A CIDR range: an address and a prefix length.
 #[derive(Clone, Copy)]
 pub(super) struct Range {
     address: IpAddr,
@@ -76,17 +76,17 @@ pub(super) struct Range {
 }
 
 impl Range {
-    /// Reads `10.9.8.0/24`.
+    /// Parses CIDR notation, such as `10.9.8.0/24`.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = text.split_once('/')?;
         let address: IpAddr = address.parse().ok()?;
-        // `+8` would parse as a number.
+        // Require digits, because `parse` would also accept `+8`.
         let digits = prefix.bytes().all(|byte| byte.is_ascii_digit());
         let prefix: u8 = digits.then(|| prefix.parse().ok()).flatten()?;
         (prefix <= if address.is_ipv4() { 32 } else { 128 }).then_some(Self { address, prefix })
     }
 
-    /// Whether another range lies within this one and is smaller.
+    /// Whether `other` is a strict subset of this range.
     pub(super) fn strictly_holds(&self, other: &Self) -> bool {
         let shared = match (self.address, other.address) {
             (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
@@ -97,7 +97,7 @@ impl Range {
     }
 }
 
-/// A range of addresses.
+/// Validates and parses a CIDR range.
 pub(super) fn range(at: &At<'_, '_>, errors: &mut Errors) -> Option<Range> {
     let parsed = Range::parse(at.text());
     if parsed.is_none() {

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use skiff_api::Millis;
 
-/// The time since a timestamp on the wire.
+/// The formatted age of an RFC 3339 timestamp.
 pub(super) fn since(timestamp: &Value, now: Millis) -> String {
     match timestamp.as_str().and_then(Millis::parse) {
         Some(then) => human(now.0.saturating_sub(then.0)),
@@ -11,13 +11,13 @@ pub(super) fn since(timestamp: &Value, now: Millis) -> String {
     }
 }
 
-/// A duration in milliseconds, as precise as a person cares (apimachinery's `HumanDuration`).
+/// Formats milliseconds like apimachinery's `HumanDuration`: the longer the duration, the coarser the unit.
 pub(super) fn human(millis: i64) -> String {
     let seconds = millis / 1000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
     let years = days / 365;
     match () {
-        // Clocks that differ by less than two seconds agree.
+        // Tolerate clock skew of less than two seconds.
         () if seconds < -1 => "<invalid>".to_owned(),
         () if seconds < 0 => "0s".to_owned(),
         () if seconds < 120 => format!("{seconds}s"),

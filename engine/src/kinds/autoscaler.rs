@@ -1,4 +1,4 @@
-//! HorizontalPodAutoscalers: which metrics they may name, and their behaviours.
+//! HorizontalPodAutoscalers: defaults, and validation of the supported metrics and of `behavior`.
 
 use std::ops::RangeInclusive;
 
@@ -14,7 +14,8 @@ use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill};
 use crate::autoscale::{SOURCES, complete_behavior, source_field};
 
-/// Metrics of an autoscaler, and policies of a direction. The leader computes each of them every few seconds.
+/// Maximum number of metrics per autoscaler, and of policies per scaling direction. The leader evaluates all of them
+/// every few seconds.
 const ITEMS_MAX: usize = 32;
 
 pub(super) static RULES: Rules = Rules {
@@ -63,7 +64,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let (min, max) = (spec.field("minReplicas"), spec.field("maxReplicas"));
     if min.int() < Some(1) {
         let detail = format!(
-            "must be greater than or equal to 1; the annotation {ZERO_AFTER} scales to zero"
+            "must be greater than or equal to 1; to scale to zero, use the annotation {ZERO_AFTER}"
         );
         errors.invalid(&min, &detail);
     }
@@ -92,7 +93,7 @@ fn annotations(all: &At<'_, '_>, has_service: bool, errors: &mut Errors) {
         if all.key(name).exists() {
             errors.forbidden(
                 &all.key(name),
-                "write metrics and behavior as fields of autoscaling/v2",
+                "not supported; use the metrics and behavior fields of autoscaling/v2",
             );
         }
     }
@@ -103,7 +104,7 @@ fn annotations(all: &At<'_, '_>, has_service: bool, errors: &mut Errors) {
         Ok(_) if has_service => {}
         Ok(_) => errors.forbidden(
             &after,
-            "needs a metric of the Service whose requests start the pods again",
+            "requires an Object metric for a Service, whose requests scale the pods up again",
         ),
     }
 }
@@ -155,7 +156,8 @@ fn service_metric(source: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// As in Kubernetes, the amount of a resource counts even if `type` names the other one.
+/// Validates a metric target. As in Kubernetes, a resource target may set either allowed value field, whichever `type`
+/// it names.
 fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
     errors.one_of(&target.field("type"), types);
     let fields = [
@@ -170,7 +172,10 @@ fn target(target: &At<'_, '_>, types: &[&str], errors: &mut Errors) {
         (Some((name, _)), None) if allowed.contains(&name) => positive(&target.field(name), errors),
         _ => errors.required(
             target,
-            &format!("must set {}, and no other amount", allowed.join(" or ")),
+            &format!(
+                "must set {}, and no other target value",
+                allowed.join(" or ")
+            ),
         ),
     }
 }
@@ -227,7 +232,7 @@ fn between(at: &At<'_, '_>, range: RangeInclusive<i64>, errors: &mut Errors) {
     }
 }
 
-/// `cpu: 12%/80%, requests-per-second: 7/50`.
+/// The `Targets` column, as current/target: `cpu: 12%/80%, requests-per-second: 7/50`.
 fn targets(object: &Value) -> String {
     let amount = |of: &Value| match (
         of.get("averageUtilization"),

@@ -1,4 +1,4 @@
-//! Where a service or an ingress can be reached from outside: `status.loadBalancer`.
+//! `status.loadBalancer`: the external addresses of a Service or an Ingress.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use super::address;
 use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
-/// Checks the addresses and names in a status.
+/// Validates the IP addresses and host names in `status.loadBalancer`.
 pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let status = object.field("status");
     let balancer = status.field("loadBalancer");
@@ -33,7 +33,7 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// The same as `kubectl get` prints it.
+/// The load balancer's addresses, formatted for `kubectl get`.
 pub(super) fn places(object: &Value) -> String {
     let all = items(object, "/status/loadBalancer/ingress").iter();
     let all = all.map(|one| match text(one, "/ip") {

@@ -1,4 +1,4 @@
-//! PodDisruptionBudgets: how many of some pods must stay when others are evicted.
+//! PodDisruptionBudgets: validation and table columns.
 
 use serde_json::{Value, json};
 use skiff_api::json::int;

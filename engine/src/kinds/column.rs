@@ -1,37 +1,37 @@
-//! The columns that `kubectl get` prints, and what several kinds print in them.
+//! Table columns for `kubectl get`, and cell formatters shared by several kinds.
 
 use serde_json::Value;
 use skiff_api::{LabelSelector, Millis, json};
 
 use super::age;
 
-/// What the API says of a column.
+/// A column definition, as sent in a `Table` response.
 #[derive(Clone, Copy, Debug)]
 pub struct Heading<'a> {
-    /// The heading itself.
+    /// The column name.
     pub name: &'a str,
-    /// The type of its cells, as OpenAPI names it.
+    /// The OpenAPI type of the cells.
     pub of: &'a str,
-    /// The form of that type.
+    /// The OpenAPI format of the cells.
     pub format: &'a str,
-    /// What is in it.
+    /// A description of the column.
     pub description: &'a str,
-    /// With more than 0, only `-o wide` shows it.
+    /// Columns with a priority above 0 are only shown with `-o wide`.
     pub priority: i32,
 }
 
-/// A column, and what an object has there.
+/// A column of a built-in kind, with the function that computes its cells.
 pub(crate) struct Column {
     pub(super) name: &'static str,
     pub(super) of: &'static str,
-    /// Whether only `-o wide` shows it.
+    /// Whether the column is only shown with `-o wide`.
     pub(super) is_wide: bool,
-    /// The cell of an object at a time.
+    /// Computes the cell from an object and the current time.
     pub(super) cell: fn(&Value, Millis) -> Value,
 }
 
 impl Column {
-    /// A column of texts.
+    /// A string column.
     pub(super) const fn text(name: &'static str, cell: fn(&Value, Millis) -> Value) -> Self {
         Self {
             name,
@@ -41,7 +41,7 @@ impl Column {
         }
     }
 
-    /// A column of numbers.
+    /// An integer column.
     pub(super) const fn number(name: &'static str, cell: fn(&Value, Millis) -> Value) -> Self {
         Self {
             of: "integer",
@@ -59,7 +59,7 @@ impl Column {
         }
     }
 
-    /// The same, only for `-o wide`.
+    /// Shows this column only with `-o wide`.
     pub(super) const fn wide(self) -> Self {
         Self {
             is_wide: true,
@@ -74,15 +74,15 @@ pub(super) const AGE: Column = Column::text("Age", |object, now| {
     age::since(json::at(object, "/metadata/creationTimestamp"), now).into()
 });
 
-/// Parts that are named in one cell; of the others only the number is told.
+/// Maximum number of items listed in one cell. The rest are only counted.
 const NAMED_MAX: usize = 3;
 
-/// The text, or what kubectl prints for none.
+/// Returns the text, or `<none>` if it is empty.
 pub(super) fn or_none(text: &str) -> &str {
     if text.is_empty() { "<none>" } else { text }
 }
 
-/// The first few, and how many more there are.
+/// Joins the first [`NAMED_MAX`] items and appends the number omitted. Returns `none` for an empty list.
 pub(super) fn some_of(mut all: Vec<String>, none: &str) -> String {
     let more = all.len().saturating_sub(NAMED_MAX);
     all.truncate(NAMED_MAX);
@@ -93,7 +93,7 @@ pub(super) fn some_of(mut all: Vec<String>, none: &str) -> String {
     }
 }
 
-/// A selector of labels as kubectl prints it.
+/// Formats a label selector as kubectl does.
 pub(super) fn selector(value: &Value) -> String {
     let selector = LabelSelector::from_json(value);
     let text = selector.map_or_else(|_| "<error>".to_owned(), |found| found.to_string());

@@ -1,4 +1,4 @@
-//! ConfigMaps: their keys and their size.
+//! ConfigMaps: validation of keys, total size and immutability.
 
 use skiff_api::json::len;
 

@@ -1,4 +1,4 @@
-//! ControllerRevisions: a state that a controller may go back to.
+//! ControllerRevisions: immutable snapshots of a workload's template, used for rollbacks.
 
 use skiff_api::json::{controller, int};
 

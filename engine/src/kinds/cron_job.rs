@@ -1,4 +1,4 @@
-//! CronJobs: a Job at the times of a schedule.
+//! CronJobs: defaults, validation and table columns.
 
 use serde_json::{Value, json};
 use skiff_api::json::{at, flag, len, text};

@@ -1,4 +1,5 @@
-//! Custom resources: what is wrong with them by the schema of their definition. Worded as kube-apiserver words it.
+//! Custom resources: table columns, and validation against the schema of their CustomResourceDefinition. Errors use
+//! kube-apiserver's wording.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,7 +17,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// The headings of a version's columns. As in Kubernetes, a version that names none shows the age.
+/// The column headings of a custom resource version. As in Kubernetes, a version without printer columns shows `Age`.
 pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
     let own = version.additional_printer_columns.iter();
     let own = own.map(|column| Heading {
@@ -31,7 +32,7 @@ pub(super) fn headings(version: &Version) -> Vec<Heading<'_>> {
     [NAME.heading()].into_iter().chain(own).chain(age).collect()
 }
 
-/// What an object has in these columns.
+/// An object's table row, matching [`headings`].
 pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value> {
     let own = version.additional_printer_columns.iter();
     let own = own.map(|column| {
@@ -51,8 +52,9 @@ pub(super) fn cells(version: &Version, object: &Value, now: Millis) -> Vec<Value
     [name].into_iter().chain(own).chain(age).collect()
 }
 
-/// Checks an object by the schema of its version, if it is a custom resource. Values that an update leaves as they
-/// are pass ("ratcheting" in Kubernetes), so that an object can be finalized after its schema has become stricter.
+/// Validates a custom resource against its version's schema; does nothing for built-in kinds. Values that an update
+/// leaves unchanged always pass ("ratcheting" in Kubernetes), so that finalizers can still be removed after the schema
+/// has become stricter.
 pub(crate) fn validate(
     of: &Resource,
     old: Option<&Value>,
@@ -67,12 +69,12 @@ pub(crate) fn validate(
 #[derive(Clone, Copy)]
 struct Check<'a> {
     structure: &'a Structure,
-    /// The value at the same place before the update.
+    /// The value at the same path before the update.
     old: Option<&'a Value>,
 }
 
 impl Check<'_> {
-    /// Checks what is at a place; nothing if there is nothing.
+    /// Validates the value at `at` against `schema`. A missing or unchanged value passes.
     fn value(self, schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
         let Some(value) = at.value().filter(|value| self.old != Some(*value)) else {
             return;
@@ -143,7 +145,7 @@ impl Check<'_> {
         }
     }
 
-    /// Checks the parts of a schema that a value must have in common with others, or must not.
+    /// Checks the `allOf`, `anyOf`, `oneOf` and `not` keywords.
     fn alternatives(self, schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
         let all = |name: &str| schema.get(name).and_then(Value::as_array);
         let fits = |schema: &Value| {
@@ -188,12 +190,12 @@ fn required(schema: &Value, at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A number that a schema sets as a limit.
+/// Reads an integer limit, such as `maxLength`, from a schema.
 fn count(schema: &Value, limit: &str) -> Option<usize> {
     usize::try_from(schema.get(limit)?.as_u64()?).ok()
 }
 
-/// The type that a value should have, if it has another one.
+/// Returns the expected type if the value has a different one.
 fn wrong_type(schema: &Value, value: &Value) -> Option<String> {
     let is = |mark: &str| schema.get(mark) == Some(&Value::Bool(true));
     let wanted = schema.get("type").and_then(Value::as_str).unwrap_or("");
@@ -285,7 +287,7 @@ fn list(schema: &Value, items: &[Value], at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks how many items or fields there are.
+/// Checks the number of items or properties against the schema's minimum and maximum.
 fn size(schema: &Value, [least, most]: [&str; 2], at: &At<'_, '_>, errors: &mut Errors, of: &str) {
     if let Some(least) = count(schema, least).filter(|least| at.len() < *least) {
         errors.invalid(
@@ -298,7 +300,7 @@ fn size(schema: &Value, [least, most]: [&str; 2], at: &At<'_, '_>, errors: &mut 
     }
 }
 
-/// Whether a text is what a `format` says. Other formats than these are not checked.
+/// Whether a string matches an OpenAPI `format`. Unknown formats always match.
 fn has_format(format: &str, text: &str) -> bool {
     let is_uuid = || {
         let shape = |(place, letter): (usize, char)| match place {

@@ -1,4 +1,4 @@
-//! DaemonSets: one pod on each node.
+//! DaemonSets: defaults, validation and table columns.
 
 use serde_json::json;
 use skiff_api::json::{at, int};

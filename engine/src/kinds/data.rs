@@ -1,13 +1,13 @@
-//! What ConfigMaps and Secrets have in common: keys with values, and that they can be made immutable.
+//! Validation shared by ConfigMaps and Secrets: the size limit and immutability.
 
 use crate::admit::field::{At, Errors};
 
-/// All values of one object together, in bytes.
+/// Size limit of all of an object's values together, in bytes.
 pub(super) const BYTES_MAX: usize = 1 << 20;
 
 const IMMUTABLE: &str = "field is immutable when `immutable` is set";
 
-/// Refuses to change the contents of what is immutable, and to end that.
+/// If the old object is immutable, rejects changes to its contents and to `immutable` itself.
 pub(super) fn validate_immutable(
     old: &At<'_, '_>,
     new: &At<'_, '_>,
@@ -27,7 +27,7 @@ pub(super) fn validate_immutable(
     }
 }
 
-/// How many bytes a base64 text stands for.
+/// The decoded length of a base64 string, in bytes.
 pub(super) fn decoded_len(text: &str) -> usize {
     let padding = text.bytes().rev().take_while(|b| *b == b'=').count();
     (text.len() / 4 * 3).saturating_sub(padding)

@@ -1,5 +1,5 @@
-//! CustomResourceDefinitions: the kinds that users define. Served from the moment at which they are stored. Several
-//! versions have the same fields: nobody converts them.
+//! CustomResourceDefinitions: defaults, validation and status. A kind is served as soon as its definition is stored.
+//! Objects are never converted between versions, so all versions must have the same fields.
 
 mod schema;
 
@@ -17,7 +17,7 @@ use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, map, names};
 use crate::state::State;
 
-/// Keeps a definition until its objects are gone.
+/// Finalizer that keeps a definition until all its custom resources are deleted.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 const APPROVED: &str = "api-approved.kubernetes.io";
@@ -39,13 +39,13 @@ pub(super) static RULES: Rules = Rules {
         for version in spec.field("versions").each() {
             for column in version.field("additionalPrinterColumns").each() {
                 if let Err(why) = Path::parse(column.field("jsonPath").text()) {
-                    found.add(&column, &format!("the column stays empty: {why}"));
+                    found.add(&column, &format!("the column will be empty: {why}"));
                 }
             }
             let schema = version.field("schema");
             let schema = schema.field("openAPIV3Schema");
             if schema.value().is_some_and(schema::has_rules) {
-                let what = "rules in CEL (x-kubernetes-validations) are kept, but this version of Skiff checks none";
+                let what = "CEL rules (x-kubernetes-validations) are stored, but this version of Skiff does not enforce them";
                 found.add(&schema, what);
             }
         }
@@ -87,7 +87,7 @@ fn holds(definition: &Value) -> bool {
     finalizers.is_some_and(|all| all.iter().any(|one| one == CLEANUP))
 }
 
-/// Has a definition wait for the end of its objects.
+/// Adds the [`CLEANUP`] finalizer if it is missing.
 fn hold(definition: &mut Value) {
     if holds(definition) {
         return;
@@ -97,7 +97,7 @@ fn hold(definition: &mut Value) {
     entry(definition, "metadata").insert("finalizers".into(), finalizers.into());
 }
 
-/// The names, and the versions in which there may be objects.
+/// Computes `status.acceptedNames` and `status.storedVersions`.
 fn accepted(definition: &Value) -> (Value, Value) {
     let versions = at(definition, "/spec/versions").as_array();
     let before = at(definition, "/status/storedVersions");
@@ -143,7 +143,7 @@ fn validate(definition: &At<'_, '_>, errors: &mut Errors) {
             errors.required(&word, "");
             continue;
         }
-        // Only the kinds' names have upper case letters.
+        // Only `kind` and `listKind` may contain upper-case letters.
         let plain = match field {
             "kind" | "listKind" => word.text().to_ascii_lowercase(),
             _ => word.text().to_owned(),
@@ -160,7 +160,7 @@ fn validate(definition: &At<'_, '_>, errors: &mut Errors) {
         _ => errors.not_supported(&scope, &["Cluster", "Namespaced"]),
     }
     if spec.field("preserveUnknownFields").is_true() {
-        let why = "must be false: say what is kept with x-kubernetes-preserve-unknown-fields in the schema";
+        let why = "must be false: to keep unknown fields, use x-kubernetes-preserve-unknown-fields in the schema";
         errors.invalid(&spec.field("preserveUnknownFields"), why);
     }
     versions(&spec, errors);
@@ -228,7 +228,7 @@ fn versions(spec: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A conversion webhook is never asked, so only a definition that would never ask it may name one.
+/// Conversion webhooks are never called, so the `Webhook` strategy is only accepted while a single version is in use.
 fn conversion(definition: &At<'_, '_>, errors: &mut Errors) {
     let (spec, status) = (definition.field("spec"), definition.field("status"));
     let conversion = spec.field("conversion");
@@ -244,8 +244,8 @@ fn conversion(definition: &At<'_, '_>, errors: &mut Errors) {
         "None" => {}
         "Webhook" if used.len() < 2 => {}
         "Webhook" => {
-            let why = "this version of Skiff asks no webhook to convert: serve and store one version (see \
-                       status.storedVersions), or versions with the same fields and the strategy None";
+            let why = "this version of Skiff does not call conversion webhooks: serve and store only one version \
+                 (see status.storedVersions), or give all versions the same fields and use the strategy None";
             errors.forbidden(&strategy, why);
         }
         _ => errors.not_supported(&strategy, &["None", "Webhook"]),
@@ -253,7 +253,7 @@ fn conversion(definition: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn scale(paths: &At<'_, '_>, errors: &mut Errors) {
-    /// Fields in a path at most: each is a level of the scaled object.
+    /// Maximum number of path segments. Each one adds a nesting level to the scaled object.
     const DEPTH_MAX: usize = 32;
     for (name, part) in [
         ("specReplicasPath", "spec"),
@@ -288,7 +288,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     same(old.field("kind"), new.field("kind"));
 }
 
-/// One name means one kind within a group.
+/// Rejects a new definition whose kind or plural is already used in its group.
 fn validate_among(state: &State, old: Option<&Object>, new: &At<'_, '_>, errors: &mut Errors) {
     let spec = new.field("spec");
     let (group, names) = (spec.field("group"), spec.field("names"));

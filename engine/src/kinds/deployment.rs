@@ -1,4 +1,4 @@
-//! Deployments: their strategy and their deadlines.
+//! Deployments: defaults and validation of the strategy and deadlines, and table columns.
 
 use serde_json::{Value, json};
 use skiff_api::json::int;

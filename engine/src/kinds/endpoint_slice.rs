@@ -1,4 +1,4 @@
-//! EndpointSlices: the addresses that serve, and at which ports.
+//! EndpointSlices: defaults, validation and table columns.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::{PLAIN, Rules, address};
 use crate::admit::field::{At, Errors};
 use crate::admit::{fill, map, metadata, names};
 
-/// Kubernetes' bounds, so that what is written there can be written here.
+/// The same limits as in Kubernetes, so that every slice valid there is valid here.
 const SLICE_ENDPOINTS_MAX: usize = 1000;
 const SLICE_PORTS_MAX: usize = 20_000;
 const ENDPOINT_ADDRESSES_MAX: usize = 100;
@@ -39,18 +39,17 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// A port of a slice has a name, though it may be empty, and a protocol.
+/// Defaults each port's name to the empty string and its protocol to TCP.
 fn default(value: &mut Value) {
     let fields = map(value);
     for port in each(fields, "ports") {
         fill(port, "name", "");
         fill(port, "protocol", "TCP");
     }
-    // The wire form has the list even where nobody serves.
+    // The wire format always has the list, even without endpoints.
     fill(fields, "endpoints", Value::Array(Vec::new()));
 }
 
-/// Checks an EndpointSlice.
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let family = object.field("addressType");
     if family.text().is_empty() {
@@ -73,7 +72,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A slice's addresses stay of one type for life.
+/// `addressType` is immutable.
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let family = new.field("addressType");
     if old.field("addressType").value() != family.value() {
@@ -94,7 +93,7 @@ fn endpoint(endpoint: &At<'_, '_>, family: &str, errors: &mut Errors) {
             "IPv6" => address::target_v6(&one, errors),
             "FQDN" if one.text().is_empty() => errors.required(&one, ""),
             "FQDN" => errors.problems(&one, one.text(), &names::domain(one.text())),
-            // The type itself is refused.
+            // An invalid `addressType` has already been reported.
             _ => {}
         }
     }
@@ -143,7 +142,7 @@ fn slice_ports(ports: &At<'_, '_>, errors: &mut Errors) {
             errors.duplicate(&name, name.text());
         }
         protocol(&port.field("protocol"), errors);
-        // Without a number it means every port.
+        // A port without a number means all ports.
         if number.exists() {
             port_number(&number, errors);
         }

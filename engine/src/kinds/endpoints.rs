@@ -1,4 +1,4 @@
-//! Endpoints: the older form of EndpointSlices.
+//! Endpoints, the predecessor of EndpointSlices: defaults, validation and table columns.
 
 use std::net::IpAddr;
 
@@ -73,7 +73,7 @@ fn endpoint_address(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// The addresses that are ready, with each of their ports.
+/// The `Endpoints` column: each ready address with each of its ports.
 fn shown(endpoints: &Value) -> String {
     let mut all = Vec::new();
     for subset in items(endpoints, "/subsets") {
@@ -89,7 +89,7 @@ fn shown(endpoints: &Value) -> String {
     some_of(all, "<none>")
 }
 
-/// `10.42.0.7:80`, `[fd00::7]:80`.
+/// Formats an address with its port: `10.42.0.7:80`, `[fd00::7]:80`.
 fn place(ip: &str, port: i64) -> String {
     match ip.parse() {
         Ok(IpAddr::V6(_)) => format!("[{ip}]:{port}"),

@@ -1,4 +1,4 @@
-//! Events: what happened to an object, told in its namespace.
+//! Events: validation, table columns and selectable fields.
 
 use serde_json::Value;
 use skiff_api::json::{at, int, text};
@@ -48,14 +48,14 @@ pub(super) static RULES: Rules = Rules {
 fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let (meta, about) = (object.field("metadata"), object.field("involvedObject"));
     let (own, other) = (meta.field("namespace"), about.field("namespace"));
-    // What is about a cluster-scoped object is kept in the default namespace.
+    // Events about cluster-scoped objects are stored in `default` or `kube-system`.
     let cluster_wide = other.text().is_empty() && matches!(own.text(), "default" | "kube-system");
     if own.text() != other.text() && !cluster_wide {
         errors.invalid(&other, "does not match event.namespace");
     }
 }
 
-/// The first of some places in an event that holds anything.
+/// The first non-null value at any of these JSON pointers.
 fn given<'a>(event: &'a Value, places: &[&str]) -> &'a Value {
     let mut found = places.iter().map(|place| at(event, place));
     found.find(|value| !value.is_null()).unwrap_or(&Value::Null)

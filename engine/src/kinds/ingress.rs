@@ -1,4 +1,4 @@
-//! Ingresses: which requests from outside go to which service.
+//! Ingresses: validation, warnings and table columns.
 
 use std::net::IpAddr;
 
@@ -14,11 +14,11 @@ use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
 const PATH_TYPES: [&str; 3] = ["Exact", "ImplementationSpecific", "Prefix"];
-/// Parts of paths that proxies read in different ways.
+/// Rejected in paths, because proxies interpret these sequences differently.
 const PATH_PARTS_REFUSED: [&str; 5] = ["//", "/./", "/../", "%2f", "%2F"];
 const PATH_ENDS_REFUSED: [&str; 2] = ["/..", "/."];
 
-/// The older way to say an ingress's class.
+/// The legacy annotation for an Ingress's class.
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 pub(super) static RULES: Rules = Rules {
@@ -60,7 +60,7 @@ fn warn(ingress: &At<'_, '_>, found: &mut Warnings) {
     {
         found.add(
             &tls,
-            "certificates are ordered only for entries with hosts and a secretName",
+            "certificates are only requested for TLS entries that have hosts and a secretName",
         );
     }
 }
@@ -101,7 +101,8 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A new Ingress has one class. Later the field counts, whatever the annotation was.
+/// On create, `ingressClassName` and the legacy annotation must agree. On update, the field takes precedence and is not
+/// checked.
 fn one_class(old: Option<&Object>, object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     let class = spec.field("ingressClassName");
@@ -169,8 +170,7 @@ fn backend(at: &At<'_, '_>, errors: &mut Errors) {
         }
         (false, false) => errors.invalid_as(at, "", "resource or service backend is required"),
         (false, true) => {
-            let detail = "resource backends are not supported by this version of Skiff; name a \
-                          service";
+            let detail = "resource backends are not supported by this version of Skiff; use a service backend";
             errors.forbidden(&resource, detail);
         }
         (true, false) => service_backend(at, &service, errors),

@@ -1,4 +1,4 @@
-//! IngressClasses: who looks after which ingresses.
+//! IngressClasses, which assign Ingresses to a controller: defaults and validation.
 
 use serde_json::Value;
 use skiff_api::json::text;
@@ -30,7 +30,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// Parameters that say nothing else are the cluster's.
+/// `parameters.scope` defaults to `Cluster`.
 fn default(value: &mut Value) {
     let spec = entry(value, "spec");
     if let Some(Value::Object(parameters)) = spec.get_mut("parameters") {
@@ -47,7 +47,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A class belongs to the same controller for life.
+/// `spec.controller` is immutable.
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
     let controller = new.field("controller");

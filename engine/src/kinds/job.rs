@@ -1,4 +1,4 @@
-//! Jobs: pods that run until enough of them have succeeded.
+//! Jobs: defaults, validation and table columns.
 
 mod policies;
 
@@ -100,7 +100,8 @@ fn default(job: &mut Value) {
     generate_selector(job);
 }
 
-/// Selects the pods by the Job's uid, as soon as it has one.
+/// Generates the selector and template labels from the Job's UID. Skipped if there is no UID yet, or with
+/// `manualSelector`.
 fn generate_selector(job: &mut Value) {
     let (uid, name) = (text(job, "/metadata/uid").to_owned(), name(job).to_owned());
     if uid.is_empty() || flag(job, "/spec/manualSelector") {
@@ -188,7 +189,8 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let is_elastic = spec.field("completionMode").text() == "Indexed"
         && spec.field("completions").int() == spec.field("parallelism").int();
     fixed.extend((!is_elastic).then_some("completions"));
-    // Queue managers say where a suspended Job is to run.
+    // The template of a suspended Job without active pods may change: queue managers use this to choose where the Job
+    // runs.
     let is_held = old.field("spec").field("suspend").is_true()
         && !old.field("status").field("active").exists();
     fixed.extend((!is_held).then_some("template"));

@@ -1,4 +1,4 @@
-//! Leases: who holds something for a while.
+//! Leases: validation and table columns.
 
 use skiff_api::json::text;
 

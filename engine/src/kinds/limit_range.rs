@@ -1,4 +1,4 @@
-//! LimitRanges: bounds and defaults for the resources of a namespace's pods.
+//! LimitRanges: defaults and validation of the objects themselves.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, map};
 
 const TYPES: [&str; 3] = ["Container", "PersistentVolumeClaim", "Pod"];
-/// The amounts of an item, from the lowest to the highest.
+/// The fields of a limit, in the ascending order that their values must have.
 const RISING: [&str; 4] = ["min", "defaultRequest", "default", "max"];
 
 pub(super) static RULES: Rules = Rules {
@@ -28,7 +28,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// A quantity in thousandths, if there is one. A quantity too large for that counts as the largest.
+/// Parses a quantity, if present, into thousandths. One that is too large counts as `i64::MAX`.
 pub(super) fn thousandths(at: &At<'_, '_>) -> Option<i64> {
     at.exists()
         .then(|| quantity::millicores(at.text()).unwrap_or(i64::MAX))

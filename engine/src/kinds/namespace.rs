@@ -1,5 +1,4 @@
-//! Namespaces: the label that names them, and the finalizer that keeps a namespace until its
-//! objects are gone.
+//! Namespaces: adds the name label, and the finalizer that keeps a namespace until all its objects are deleted.
 
 use serde_json::{Value, json};
 use skiff_api::json::text;
@@ -34,7 +33,7 @@ fn default(value: &mut Value) {
             .or_insert(Value::Null));
         labels.insert(NAME_LABEL.into(), name.into());
     }
-    // Only a namespace whose deletion has ended may be without.
+    // Only a namespace that is being deleted may lack the finalizer.
     let deleting = value
         .get("metadata")
         .is_some_and(|m| m.get("deletionTimestamp").is_some());
@@ -44,7 +43,7 @@ fn default(value: &mut Value) {
     }
 }
 
-/// The main path cannot end a deletion by taking the finalizers away.
+/// Preserves `spec.finalizers`, so that an ordinary update cannot cut a namespace's cleanup short.
 fn keep_finalizers(before: &Value, value: &mut Value) {
     let kept = before.get("spec").and_then(|spec| spec.get("finalizers"));
     let spec = entry(value, "spec");

@@ -1,4 +1,4 @@
-//! NetworkPolicies: which connections pods accept and make.
+//! NetworkPolicies: defaults, validation and table columns.
 
 use serde_json::{Value, json};
 use skiff_api::json::at;
@@ -10,7 +10,7 @@ use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill};
 
 const TYPES: [&str; 2] = ["Ingress", "Egress"];
-/// In the order in which Kubernetes names them for policies.
+/// In the order of Kubernetes' error message for NetworkPolicies.
 const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
 
 pub(super) static RULES: Rules = Rules {
@@ -27,7 +27,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// A policy is about what comes in, and about what goes out if it says anything of that.
+/// Applies defaults. `policyTypes` defaults to `Ingress`, plus `Egress` if there are egress rules.
 fn default(value: &mut Value) {
     let spec = entry(value, "spec");
     fill(spec, "podSelector", json!({}));

@@ -1,4 +1,4 @@
-//! Nodes: taints and addresses; the rest is what an agent reports.
+//! Nodes: defaults, validation of taints and addresses, and table columns.
 
 mod network;
 
@@ -46,7 +46,7 @@ pub(super) static RULES: Rules = Rules {
 
 const EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
-/// What may be used is all there is, unless the agent says otherwise. Labels have their old names, too.
+/// Defaults `allocatable` to `capacity`, and copies well-known labels to their deprecated names.
 fn default(value: &mut Value) {
     if let Some(Value::Object(labels)) = entry(value, "metadata").get_mut("labels") {
         for (old, today, _) in OLD_LABELS {
@@ -67,7 +67,8 @@ fn default(value: &mut Value) {
     }
 }
 
-/// A manifest that replaces a Node does not free its name for another key.
+/// Keeps the annotations that bind a node name to its key, so that replacing the Node does not free the name for
+/// another key.
 fn keep(before: &Value, node: &mut Value) {
     for name in [PUBLIC_KEY, CERTIFIED_BY] {
         let known = annotation(before, name);
@@ -100,7 +101,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A node keeps its pods' addresses: pods already have some of them.
+/// The pod CIDRs and `providerID` are immutable once set. Pods may already have addresses from the range.
 fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
     for name in ["podCIDR", "podCIDRs", "providerID"] {
@@ -130,7 +131,7 @@ fn status(node: &Value) -> String {
     )
 }
 
-/// The roles that labels give, by name.
+/// The node's roles, from its role labels, sorted and comma-separated.
 fn roles(node: &Value) -> String {
     let role =
         |(key, value): (&'_ str, &'_ Value)| match key.strip_prefix("node-role.kubernetes.io/") {

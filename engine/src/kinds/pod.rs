@@ -1,4 +1,4 @@
-//! Pods, and the pod templates of workloads.
+//! Defaults, validation and table columns for pods and for the pod templates of workloads.
 
 mod container;
 mod defaults;
@@ -68,19 +68,19 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// Fills in what the user left out of a pod.
+/// Applies a pod's defaults.
 fn default(value: &mut Value) {
     defaults::pod(entry(value, "spec"));
 }
 
-/// The status that a new pod begins with: nothing has happened, and what its resources make it.
+/// The initial status of a new pod: phase `Pending` and its QoS class.
 fn first_status(pod: &Value) -> Value {
     let class = qos::class(&At::root(pod).field("spec"));
     json!({"phase": "Pending", "qosClass": class})
 }
 
-/// Makes a whole pod of one that a controller copied from its template: defaults that only pods
-/// have, what LimitRanges, its PriorityClass and its ServiceAccount give it, and the first status.
+/// Completes a pod that a controller built from a template: applies the pod-only defaults, its LimitRanges,
+/// PriorityClass and ServiceAccount, and sets the initial status.
 pub fn complete(state: &State, namespace: &str, value: &mut Value) {
     default(value);
     limits::complete(state, namespace, value);
@@ -90,7 +90,7 @@ pub fn complete(state: &State, namespace: &str, value: &mut Value) {
     map(value).insert("status".into(), status);
 }
 
-/// Checks what an agent reports of a pod.
+/// Validates a pod status reported by an agent.
 fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
     const PHASES: [&str; 5] = ["Failed", "Pending", "Running", "Succeeded", "Unknown"];
     let status = object.field("status");

@@ -1,4 +1,4 @@
-//! PodGroups: pods that are placed together or not at all. The scheduler writes the status.
+//! PodGroups (gang scheduling): pods that are scheduled together or not at all. The scheduler writes the status.
 
 use serde_json::json;
 use skiff_api::json::{at, condition, text};
@@ -24,7 +24,10 @@ pub(super) static RULES: Rules = Rules {
         let spec = group.field("spec");
         for name in ["priorityClassName", "priority", "preemptionPolicy"] {
             if spec.field(name).exists() {
-                found.add(&spec.field(name), "kept, but each pod's own class counts");
+                found.add(
+                    &spec.field(name),
+                    "stored but ignored; each pod's own priority class applies",
+                );
             }
         }
     },

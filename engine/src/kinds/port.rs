@@ -1,14 +1,14 @@
-//! Ports and what is spoken there, wherever they stand.
+//! Validation of ports and protocols, shared by several kinds.
 
 use serde_json::{Map, Value};
 
 use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
-/// The transports of ports, as Kubernetes lists them.
+/// Supported protocols, in the order of Kubernetes' error message.
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 
-/// The number of a port.
+/// Validates a port number.
 pub(super) fn port_number(at: &At<'_, '_>, errors: &mut Errors) {
     let number = at.int().unwrap_or(0);
     if !(1..=65535).contains(&number) {
@@ -16,7 +16,7 @@ pub(super) fn port_number(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// The number or the name of a port.
+/// Validates a port number or port name.
 pub(super) fn port(at: &At<'_, '_>, errors: &mut Errors) {
     if at.int().is_some() {
         port_number(at, errors);
@@ -33,14 +33,14 @@ pub(super) fn protocol(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// What is spoken at a port: `http`, `kubernetes.io/h2c`.
+/// Validates an `appProtocol`, such as `http` or `kubernetes.io/h2c`.
 pub(super) fn app_protocol(at: &At<'_, '_>, errors: &mut Errors) {
     if at.exists() {
         errors.problems(at, at.text(), &names::qualified(at.text()));
     }
 }
 
-/// The maps in a list of a map.
+/// Iterates mutably over the maps in the list field named `list`.
 pub(super) fn each<'a>(
     fields: &'a mut Map<String, Value>,
     list: &str,

@@ -1,4 +1,4 @@
-//! PriorityClasses: names for the priorities of pods.
+//! PriorityClasses: defaults, validation and table columns.
 
 use skiff_api::json::{flag, int, text};
 
@@ -9,7 +9,7 @@ use crate::admit::{fill, map};
 use crate::priority;
 
 const POLICIES: [&str; 2] = ["Never", "PreemptLowerPriority"];
-/// The highest value that users may give: what is above belongs to Kubernetes' own classes.
+/// The highest user-defined priority. Higher values are reserved for the system classes.
 const VALUE_MAX: i64 = 1_000_000_000;
 const IMMUTABLE: &str = "may not be changed in an update.";
 

@@ -1,4 +1,4 @@
-//! ReplicaSets and ReplicationControllers: so many pods of one template.
+//! ReplicaSets and ReplicationControllers: defaults, validation and table columns.
 
 use serde_json::json;
 use skiff_api::json::{at, int};
@@ -28,7 +28,7 @@ pub(super) static RULES: Rules = Rules {
     ..workload::RULES
 };
 
-/// A ReplicationController takes its selector and its labels from its template, and may change them.
+/// A ReplicationController's selector and labels default to its template's labels, and its selector is mutable.
 pub(super) static CONTROLLER_RULES: Rules = Rules {
     default: |value| {
         workload::default(value);

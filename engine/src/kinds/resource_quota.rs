@@ -1,4 +1,4 @@
-//! ResourceQuotas: the most that the objects of a namespace may use together.
+//! ResourceQuotas: validation and table columns. Enforcement is in the `quota` module.
 
 use serde_json::{Value, json};
 use skiff_api::Kind;

@@ -1,4 +1,4 @@
-//! Secrets: their keys and their size, and what each type of Secret must hold.
+//! Secrets: validation of keys, total size, and the keys that each type requires.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -26,7 +26,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// `stringData` is a way to write `data`; it is not kept.
+/// Defaults the type and merges `stringData` into `data`. `stringData` is never stored.
 fn default(value: &mut Value) {
     let fields = map(value);
     fill(fields, "type", "Opaque");
@@ -44,7 +44,7 @@ fn default(value: &mut Value) {
     }
 }
 
-/// A Secret keeps its type if an update leaves it out.
+/// Keeps the stored type if an update omits it.
 fn keep(before: &Value, value: &mut Value) {
     if let Some(kept) = before.get("type") {
         fill(map(value), "type", kept.clone());

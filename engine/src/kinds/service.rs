@@ -1,4 +1,4 @@
-//! Services: what is filled in, and what an update keeps of what was given to them.
+//! Services: defaults and table columns. Submodules hold the validation and update rules.
 
 mod cells;
 mod rules;
@@ -34,24 +34,24 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// How long a client stays with its endpoint where nothing is said: Kubernetes' three hours.
+/// Default session affinity timeout: three hours, as in Kubernetes.
 const AFFINITY_DEFAULT_SECONDS: i64 = 10_800;
 
-/// How a service is reached.
+/// The `spec.type` of a Service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Type {
-    /// At an address inside the cluster, or headless.
+    /// Reachable at a cluster IP, or headless.
     ClusterIp,
-    /// At a port of every node besides.
+    /// Also reachable at a port on every node.
     NodePort,
-    /// From a load balancer besides.
+    /// Also reachable through a load balancer.
     LoadBalancer,
-    /// By another name.
+    /// A DNS alias for another name.
     ExternalName,
 }
 
 impl Type {
-    /// The type of a service; nothing if it is none that there is.
+    /// The type of a Service; `None` if it is invalid.
     pub(super) fn of(object: &Value) -> Option<Self> {
         match text(object, "/spec/type") {
             "" | "ClusterIP" => Some(Self::ClusterIp),
@@ -62,13 +62,13 @@ impl Type {
         }
     }
 
-    /// Whether a service of this type has a port at every node.
+    /// Whether Services of this type have node ports.
     pub(super) const fn has_node_ports(self) -> bool {
         matches!(self, Self::NodePort | Self::LoadBalancer)
     }
 }
 
-/// Fills in what the user left out. Doing it twice changes nothing more.
+/// Applies defaults. Idempotent.
 fn default(value: &mut Value) {
     let of = Type::of(value);
     let spec = entry(value, "spec");
@@ -99,15 +99,14 @@ fn default(value: &mut Value) {
     mirror_cluster_ip(spec);
 }
 
-/// The list of addresses and its first one say the same. A client that knows only the older field
-/// writes only that.
+/// Fills `clusterIPs` from `clusterIP`, for clients that only set the older field.
 fn mirror_cluster_ip(spec: &mut Map<String, Value>) {
     let single = spec.get("clusterIP").and_then(Value::as_str).unwrap_or("");
     let single = single.to_owned();
     let list = spec.get("clusterIPs").and_then(Value::as_array);
     let empty = list.is_none_or(Vec::is_empty);
     if single.is_empty() {
-        // Absent says the same, and is what whoever gives addresses looks for.
+        // Normalize empty to absent, which is what the IP allocator checks for.
         spec.remove("clusterIP");
     }
     match (single.is_empty(), empty) {
@@ -129,7 +128,7 @@ fn affinity(spec: &mut Map<String, Value>) {
     }
 }
 
-/// Sets a text that is missing or empty: in Go that is the same.
+/// Sets a string field that is missing or empty. Go does not distinguish the two.
 fn blank(fields: &mut Map<String, Value>, name: &str, word: &str) {
     if fields.get(name).is_none_or(|value| *value == json!("")) {
         fields.insert(name.into(), word.into());

@@ -1,4 +1,4 @@
-//! ServiceAccounts: the pull secrets of the pods that run as them.
+//! ServiceAccounts: validation of `imagePullSecrets`, and table columns.
 
 use skiff_api::json::len;
 

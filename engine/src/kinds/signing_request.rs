@@ -1,4 +1,5 @@
-//! CertificateSigningRequests. The request never changes, and neither a verdict nor a certificate is taken back.
+//! CertificateSigningRequests. The spec is immutable, and an approval, denial, failure or issued certificate cannot be
+//! removed.
 
 use serde_json::{Value, json};
 use skiff_api::Object;
@@ -9,7 +10,7 @@ use super::{PLAIN, Rules, age};
 use crate::admit::field::{At, Errors};
 use crate::admit::{map, names};
 
-/// The signer of certificates for clients of the API: the only one that Skiff runs.
+/// The signer for API client certificates, the only one that Skiff implements.
 pub const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
 const VERDICTS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
@@ -23,7 +24,10 @@ pub(super) static RULES: Rules = Rules {
         let spec = request.field("spec");
         let signer = spec.field("signerName");
         if signer.text().starts_with("kubernetes.io/") && signer.text() != CLIENT_SIGNER {
-            found.add(&signer, &format!("Skiff signs for {CLIENT_SIGNER} only"));
+            found.add(
+                &signer,
+                &format!("Skiff only issues certificates for the signer {CLIENT_SIGNER}"),
+            );
         }
     },
     columns: &[
@@ -47,7 +51,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// Whether a request is `Approved`, `Denied` or `Failed`.
+/// Whether the request has a condition of this type: `Approved`, `Denied` or `Failed`.
 #[must_use]
 pub fn has_verdict(request: &Value, verdict: &str) -> bool {
     items(request, "/status/conditions")

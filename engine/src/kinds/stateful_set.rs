@@ -1,4 +1,4 @@
-//! StatefulSets: pods with a number, a name and claims of their own.
+//! StatefulSets: defaults, validation and table columns.
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
@@ -79,7 +79,7 @@ fn default(set: &mut Value) {
     }
 }
 
-/// Gives a pod or a template a volume for each claim template of a set's `spec`.
+/// Adds a volume to a pod or template for each of the set's `volumeClaimTemplates`.
 pub(crate) fn mount_claims(spec: &Value, pod: &mut Value, pod_name: &str) {
     for claim in items(spec, "/volumeClaimTemplates").iter().map(name) {
         let mut volumes = items(pod, "/spec/volumes").to_vec();
@@ -90,7 +90,7 @@ pub(crate) fn mount_claims(spec: &Value, pod: &mut Value, pod_name: &str) {
 }
 
 fn validate(set: &At<'_, '_>, errors: &mut Errors) {
-    /// Each costs a claim for every pod.
+    /// Maximum number of claim templates. Each one creates a claim per pod.
     const CLAIMS_MAX: usize = 64;
     let (spec, mut mounted) = (set.field("spec"), set.value().cloned().unwrap_or_default());
     let claims = spec.field("volumeClaimTemplates");

@@ -1,4 +1,4 @@
-//! StorageClasses: who makes the volume of a claim, and when.
+//! StorageClasses: defaults, validation, warnings and table columns.
 
 use serde_json::Value;
 use skiff_api::json::{self, flag, text};
@@ -67,7 +67,7 @@ fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
 }
 
 fn warn(class: &At<'_, '_>, found: &mut Warnings) {
-    // The scheduler honours them.
+    // `allowedTopologies` only applies with `WaitForFirstConsumer`, where the scheduler enforces it.
     if class.field("volumeBindingMode").text() != "WaitForFirstConsumer" {
         found.ignored(class, &["allowedTopologies"]);
     }
@@ -78,7 +78,7 @@ fn warn(class: &At<'_, '_>, found: &mut Warnings) {
         "kubernetes.io/no-provisioner" => {}
         _ => found.add(
             &provisioner,
-            &format!("Skiff itself makes volumes only for {LOCAL} and {DOCKER}"),
+            &format!("Skiff itself only provisions volumes for {LOCAL} and {DOCKER}"),
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! PersistentVolumes: where data is. A source that no node can mount is refused.
+//! PersistentVolumes: defaults, validation and table columns. Sources that Skiff cannot mount are rejected.
 
 use serde_json::{Value, json};
 use skiff_api::json::{text, texts};
@@ -13,7 +13,7 @@ use crate::admit::{entry, fill};
 
 pub(super) const POLICIES: [&str; 2] = ["Delete", "Retain"];
 const SOURCES: [&str; 4] = ["csi", "hostPath", "local", "nfs"];
-/// The access modes, and how kubectl shortens them.
+/// The access modes with kubectl's abbreviations.
 const MODES: [(&str, &str); 4] = [
     ("ReadWriteOnce", "RWO"),
     ("ReadOnlyMany", "ROX"),
@@ -81,7 +81,7 @@ fn default(volume: &mut Value) {
     fill(spec, "volumeMode", "Filesystem");
 }
 
-/// Checks what claims and volumes both have: modes and a size.
+/// Validates the fields common to claims and volumes: access modes, volume mode and size.
 pub(super) fn validate_terms(spec: &At<'_, '_>, size: &At<'_, '_>, errors: &mut Errors) {
     let modes = spec.field("accessModes");
     if modes.len() == 0 {
@@ -115,7 +115,7 @@ fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     match sources.next() {
         None => errors.required(
             &spec,
-            "must specify a volume type that Skiff mounts: csi, hostPath, local or nfs",
+            "must specify a supported volume type: csi, hostPath, local or nfs",
         ),
         Some("nfs") => validate_nfs(&spec.field("nfs"), errors),
         Some("csi") => {
@@ -163,7 +163,7 @@ fn validate_affinity(spec: &At<'_, '_>, errors: &mut Errors) {
     let required = affinity.field("required");
     let terms = required.field("nodeSelectorTerms");
     if terms.len() == 0 && (affinity.exists() || spec.field("local").exists()) {
-        errors.required(&terms, "must say which nodes have the volume");
+        errors.required(&terms, "must select the nodes that can access the volume");
     }
     for term in terms.each() {
         validate_selector(&term, errors);
@@ -186,7 +186,10 @@ fn validate_schedule(annotations: &At<'_, '_>, is_managed: bool, errors: &mut Er
         return;
     }
     if !is_managed {
-        errors.forbidden(&every, "only directories that Skiff has made are backed up");
+        errors.forbidden(
+            &every,
+            "backups are only supported for local volumes provisioned by Skiff",
+        );
     }
     if let Err(why) = duration::parse(every.text()) {
         errors.invalid(&every, &why);

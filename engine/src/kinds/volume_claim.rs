@@ -1,4 +1,4 @@
-//! PersistentVolumeClaims: what a user asks of a volume. Only the size changes later.
+//! PersistentVolumeClaims: defaults, validation and table columns. Once a claim is bound, only its size can change.
 
 use serde_json::{Value, json};
 use skiff_api::Object;
@@ -27,7 +27,7 @@ pub(super) static RULES: Rules = Rules {
         {
             found.add(
                 &modes,
-                "a volume of the class local is shared by the pods of one node only",
+                "a volume of the class local can only be shared by pods on the same node",
             );
         }
         found.ignored(&spec, &["volumeAttributesClassName"]);
@@ -50,7 +50,7 @@ pub(super) static RULES: Rules = Rules {
     ..PLAIN
 };
 
-/// Checks a claim, or a template of claims.
+/// Validates a claim or a claim template.
 pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
     let spec = claim.field("spec");
     validate_terms(
@@ -63,7 +63,7 @@ pub(super) fn validate(claim: &At<'_, '_>, errors: &mut Errors) {
         if source.exists() {
             errors.forbidden(
                 &source,
-                "new volumes are empty; `skiff volume restore` fills one",
+                "not supported: new volumes start empty; use `skiff volume restore` to fill one",
             );
         }
     }
@@ -107,5 +107,8 @@ fn resize_refusal(state: &State, claim: &Value, before: i64) -> Option<&'static 
     let is_allowed =
         class_of(state, claim).is_some_and(|class| flag(&class, "/allowVolumeExpansion"));
     let fits = request(claim) <= capacity(&volume) || (is_allowed && directory(&volume).is_some());
-    (!fits).then_some("only directories that Skiff has made can grow, and their class must have allowVolumeExpansion")
+    (!fits).then_some(
+        "only local volumes provisioned by Skiff can be expanded, and their StorageClass must set \
+         allowVolumeExpansion",
+    )
 }

@@ -1,5 +1,5 @@
-//! What an object asks for and this version does not do. Such fields are kept, and the answer
-//! carries a warning for each: never silence.
+//! Warnings about fields that this version accepts but ignores. Such fields are stored, and the response carries a
+//! warning for each; they must never be ignored silently.
 
 use serde_json::{Value, json};
 use skiff_api::Kind;
@@ -7,13 +7,13 @@ use skiff_api::Kind;
 use super::rules;
 use crate::admit::field::At;
 
-/// What is said of most of them.
+/// The standard warning for an ignored field.
 pub(super) const IGNORED_HERE: &str = "kept, but this version of Skiff does not act on it";
 
-/// Warnings in one answer; each is a header, and clients bound the size of all headers.
+/// Maximum number of warnings in one response. Each is a header, and clients limit the total header size.
 const WARNINGS_MAX: usize = 32;
 
-/// Names every field that is understood but not acted on, as `Warning:` headers say it.
+/// The `Warning` header texts for an object, such as for each field that is accepted but ignored.
 #[must_use]
 pub fn warnings(kind: Kind, value: &Value) -> Vec<String> {
     let mut found = Warnings::default();
@@ -24,12 +24,12 @@ pub fn warnings(kind: Kind, value: &Value) -> Vec<String> {
     found.0
 }
 
-/// The warnings so far.
+/// The warnings collected for one object.
 #[derive(Default)]
 pub(crate) struct Warnings(Vec<String>);
 
 impl Warnings {
-    /// Names those of some fields that are set.
+    /// Warns about each of the named fields that is set.
     pub(super) fn ignored(&mut self, at: &At<'_, '_>, names: &[&str]) {
         for name in names {
             if is_set(&at.field(name)) {
@@ -49,7 +49,7 @@ impl Warnings {
     }
 }
 
-/// Whether a field asks for anything.
+/// Whether a field is present and is neither `false` nor an empty list.
 fn is_set(at: &At<'_, '_>) -> bool {
     at.value()
         .is_some_and(|value| *value != json!(false) && *value != json!([]))

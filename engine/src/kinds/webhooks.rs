@@ -1,4 +1,5 @@
-//! MutatingWebhookConfigurations and ValidatingWebhookConfigurations. `crate::webhook` says when they are called.
+//! MutatingWebhookConfigurations and ValidatingWebhookConfigurations: defaults and validation. `crate::webhook` decides
+//! when the webhooks are called.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,7 @@ use super::{PLAIN, Rules, pod};
 use crate::admit::field::{At, Errors};
 use crate::admit::{fill, map, names};
 
-/// Resources that Skiff's controllers write without asking a webhook.
+/// Resources that Skiff's controllers write without calling webhooks.
 const WRITTEN_UNASKED: [&str; 4] = ["replicasets", "endpoints", "endpointslices", "pods/binding"];
 
 pub(super) static RULES: Rules = Rules {
@@ -148,7 +149,7 @@ fn warn(configuration: &At<'_, '_>, found: &mut Warnings) {
         if conditions.len() > 0 {
             found.add(
                 &conditions,
-                "this version of Skiff evaluates no CEL: the webhook is called as if all were true",
+                "this version of Skiff does not evaluate CEL; the webhook is called as if all conditions were true",
             );
         }
         for rule in hook.field("rules").each() {
@@ -157,7 +158,8 @@ fn warn(configuration: &At<'_, '_>, found: &mut Warnings) {
                 .each()
                 .filter(|one| WRITTEN_UNASKED.contains(&one.text()))
             {
-                found.add(&resource, "the webhook is called when clients write these, but not when Skiff's controllers do");
+                found.add(&resource, "the webhook is called when clients write this resource, but not when Skiff's controllers \
+                     do");
             }
         }
     }

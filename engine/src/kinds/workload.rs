@@ -1,4 +1,4 @@
-//! What makes pods has in common: a count, and a template that the selector selects.
+//! Rules shared by workload kinds: a replica count, a pod template, and a selector that matches the template.
 
 use serde_json::{Map, Value, json};
 use skiff_api::json::{at, items, text};
@@ -9,12 +9,12 @@ use super::{PLAIN, Rules, Warnings, pod};
 use crate::admit::field::{At, Errors};
 use crate::admit::{entry, fill, map};
 
-/// The annotation by which changed ConfigMaps and Secrets roll a workload.
+/// Annotation that triggers a rollout when a referenced ConfigMap or Secret changes.
 pub(crate) const RELOAD: &str = "skiff.io/reload";
-/// The annotation by which a failed rollout is undone.
+/// Annotation that enables automatic rollback of a failed rollout.
 pub(crate) const AUTO_ROLLBACK: &str = "skiff.io/auto-rollback";
 
-/// The rules of whatever has replicas.
+/// The base rules of all workload kinds.
 pub(super) const RULES: Rules = Rules {
     default,
     validate,
@@ -41,12 +41,12 @@ pub(super) fn each(object: &Value, field: &str) -> String {
     texts.join(",")
 }
 
-/// How many replicas are wanted.
+/// The desired replica count.
 pub(super) fn desired(object: &Value) -> i64 {
     at(object, "/spec/replicas").as_i64().unwrap_or(1)
 }
 
-/// A workload's selector as a `metav1.LabelSelector`. That of a ReplicationController is a plain map.
+/// A workload's selector as a `metav1.LabelSelector`. Converts a ReplicationController's plain label map.
 pub(crate) fn pod_selector(workload: &Value) -> Value {
     match at(workload, "/spec/selector") {
         labels if text(workload, "/kind") == "ReplicationController" => {
@@ -56,7 +56,7 @@ pub(crate) fn pod_selector(workload: &Value) -> Value {
     }
 }
 
-/// Whether any JSON is a valid pod template.
+/// Whether an arbitrary JSON value is a valid pod template.
 pub(crate) fn is_template(template: &Value) -> bool {
     let mut errors = Errors::default();
     pod::validate_template(&At::root(template), &mut errors);
@@ -74,7 +74,7 @@ pub(super) fn default_template(value: &mut Value) {
     }
 }
 
-/// Fills in a rolling update with these bounds, and the length of the history.
+/// Defaults `revisionHistoryLimit`, and the strategy in `field` to `RollingUpdate` with these parameters.
 pub(super) fn default_strategy(
     spec: &mut Map<String, Value>,
     field: &str,
@@ -103,13 +103,13 @@ pub(super) fn warn(object: &At<'_, '_>, found: &mut Warnings) {
         {
             found.add(
                 &word,
-                &format!("has an effect only as \"true\", on: {kinds}"),
+                &format!("only takes effect with the value \"true\" and on these kinds: {kinds}"),
             );
         }
     }
 }
 
-/// Refuses changes of these fields of `spec`.
+/// Rejects changes to these fields of `spec`.
 pub(super) fn immutable(old: &At<'_, '_>, new: &At<'_, '_>, fields: &[&str], errors: &mut Errors) {
     let (old, new) = (old.field("spec"), new.field("spec"));
     for name in fields
@@ -120,7 +120,7 @@ pub(super) fn immutable(old: &At<'_, '_>, new: &At<'_, '_>, fields: &[&str], err
     }
 }
 
-/// Refuses a name that leaves no room for the eleven letters that its labels get behind it.
+/// Limits the name to 52 characters, so that it fits a 63-character label after an 11-character suffix is added.
 pub(super) fn short_name(object: &At<'_, '_>, errors: &mut Errors) {
     let meta = object.field("metadata");
     if meta.field("name").text().len() > 52 {
@@ -169,7 +169,7 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks that the selector selects the template.
+/// Validates the selector and checks that it matches the template's labels.
 pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     let (selector, template) = (&spec.field("selector"), spec.field("template"));
@@ -190,7 +190,10 @@ pub(super) fn select_template(object: &At<'_, '_>, errors: &mut Errors) {
     };
     let mut terms = items(value, "/spec/selector/matchExpressions").iter();
     if selector.field("matchLabels").key(own).exists() || terms.any(|term| term["key"] == own) {
-        errors.forbidden(selector, &format!("the controller sets the label {own}"));
+        errors.forbidden(
+            selector,
+            &format!("must not use the label {own}, which the controller sets"),
+        );
     }
     let meta = template.field("metadata");
     let labels = meta.field("labels");
@@ -211,7 +214,7 @@ pub(super) fn non_negative(at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks a strategy that is `RollingUpdate` or the `other` one.
+/// Validates an update strategy whose type must be `RollingUpdate` or `other`.
 pub(super) fn strategy(strategy: &At<'_, '_>, other: &str, errors: &mut Errors) {
     let rolling = strategy.field("rollingUpdate");
     match strategy.field("type").text() {
@@ -235,7 +238,7 @@ fn rolling_update(rolling: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A count, or a percentage of at most 100.
+/// Validates and returns a count, or a percentage of at most 100.
 pub(super) fn part(at: &At<'_, '_>, errors: &mut Errors) -> Option<i64> {
     let amount = amount(at, errors);
     if at.text().ends_with('%') && amount > Some(100) {
@@ -244,7 +247,7 @@ pub(super) fn part(at: &At<'_, '_>, errors: &mut Errors) -> Option<i64> {
     amount
 }
 
-/// A count, or a percentage as text.
+/// Validates and returns a count, or a percentage such as `"25%"`.
 fn amount(at: &At<'_, '_>, errors: &mut Errors) -> Option<i64> {
     at.value()?;
     if let Some(count) = at.int() {

@@ -1,8 +1,8 @@
-//! Gives a service what it lacks: an address inside the cluster, and ports at the nodes.
+//! Allocates a Service's cluster IP and node ports.
 //!
-//! Where the search for a free one begins follows from the service's name. So a service that is
-//! made again tends to get what it had, one that is new seldom gets what another has just given up
-//! (somebody may still send packets there), and replays of a plan agree.
+//! The search for a free value starts at a hash of the Service's name. So a recreated Service usually gets its old
+//! values, a new one rarely gets an address that was just released (and may still receive packets), and the result is
+//! deterministic.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -14,21 +14,21 @@ use super::{API_SERVICE, Settings, ports};
 use crate::stamp::digest;
 use crate::state::State;
 
-/// The first so many addresses of a range are given only when all others are in use: they are for
-/// people who ask for a certain one. Kubernetes' bounds.
+/// Size limits of the static band: the first addresses of the range, left for Services that request a specific IP and
+/// only allocated automatically when all others are taken. Same limits as in Kubernetes.
 const ASKED_FOR_MIN: u64 = 16;
 const ASKED_FOR_MAX: u64 = 256;
-/// The share of the range that this is.
+/// The static band is the range's size divided by this.
 const ASKED_FOR_SHARE: u64 = 16;
 
-/// Completes a service that was admitted: `spec.clusterIP`, `spec.clusterIPs` and the `nodePort` of
-/// each port, as its type needs them. What it has already, or asks for, is checked and kept.
+/// Allocates `spec.clusterIP`, `spec.clusterIPs` and each port's `nodePort` for an admitted Service, as its type
+/// requires. Values that are already set are validated and kept.
 ///
-/// Two services that are completed on the same state may get the same; whoever calls sees to it
-/// that the first is in the state before the second comes.
+/// Two calls on the same state may allocate the same values. The caller must make sure that the first Service is in the
+/// state before allocating the second.
 ///
 /// # Errors
-/// 422 in Kubernetes' words for what is asked for and cannot be had, 500 if nothing is left.
+/// 422 in Kubernetes' wording if a requested value is unavailable, 500 if the range is full.
 pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     let mut value = service.to_value();
     let settings = Settings::read(state);
@@ -46,7 +46,7 @@ pub fn allocate(state: &State, service: Object) -> Result<Object, Status> {
     Object::from_value(value).map_err(|err: Malformed| broken(&err.to_string()))
 }
 
-/// What all other services have.
+/// All Services except the one being allocated.
 pub(super) struct Others<'a> {
     views: Vec<&'a ServiceView>,
 }
@@ -118,7 +118,7 @@ fn address(
     Ok(())
 }
 
-/// Whether an address that is asked for can be had.
+/// Checks that a requested cluster IP is in range and available.
 fn check(
     asked: &str,
     key: &Key,
@@ -141,19 +141,19 @@ fn check(
     Ok(())
 }
 
-/// The service that stands for the API servers has an address of its own.
+/// Whether this is the API servers' Service, whose address is reserved.
 fn is_api(key: &Key) -> bool {
     (key.namespace.as_ref(), key.name.as_ref()) == API_SERVICE
 }
 
-/// A free address, not one of those that people ask for while there is another.
+/// Finds a free address, using the static band only if the rest of the range is full.
 fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
     let range = settings.services;
     let api = settings.api_address();
     if is_api(key) && !taken.contains(&api) {
         return Some(api);
     }
-    // Behind the range's own first address and that of the API servers, before its last.
+    // Skip the network address, the API Service's address and the broadcast address.
     let (first, end) = (2, range.len().saturating_sub(1));
     let asked_for = range.len() / ASKED_FOR_SHARE;
     let asked_for = asked_for.clamp(ASKED_FOR_MIN, ASKED_FOR_MAX);
@@ -163,14 +163,14 @@ fn free(key: &Key, settings: &Settings, taken: &BTreeSet<Ipv4Addr>) -> Option<Ip
     numbers.map(|n| range.nth(n)).find(|ip| !taken.contains(ip))
 }
 
-/// All numbers of a range, from one that a hash chooses on.
+/// All numbers in `first..end`, starting at an offset derived from `hash` and wrapping around.
 pub(super) fn around(first: u64, end: u64, hash: u64) -> impl Iterator<Item = u64> {
     let len = end.saturating_sub(first);
     let start = first + hash.checked_rem(len).unwrap_or(0);
     (start..end).chain(first..start)
 }
 
-/// Nothing is left to give.
+/// The error for a range with no free value.
 pub(super) fn exhausted(what: &str) -> Status {
     broken(&format!("failed to allocate {what}: range is full"))
 }

@@ -1,27 +1,27 @@
-//! Chooses the addresses of a new cluster where nobody named them: ranges that the machine does not
-//! use for anything else. Pure.
+//! Chooses the pod and Service ranges of a new cluster when the user did not specify them, avoiding ranges that the
+//! machine already uses.
 
 use std::net::Ipv4Addr;
 
 use super::{Range, Settings, SettingsError};
 
-/// The second parts of the ranges that are tried: `10.42.0.0/16` for pods, `10.43.0.0/16` for services,
-/// then the next two.
+/// First and last second octet to try. The first candidates are `10.42.0.0/16` for pods and `10.43.0.0/16` for
+/// Services, then the next pair.
 const FIRST: u8 = 42;
 const LAST: u8 = 254;
 
-/// The size of a range that is chosen.
+/// Prefix length of a chosen range.
 const PREFIX: u8 = 16;
 
 impl Settings {
-    /// The settings of a new cluster with the ranges that were named, and for the others the first
-    /// usual ones that overlap nothing taken.
+    /// Settings for a new cluster. Uses the given ranges, and for missing ones the first candidates that do not overlap
+    /// `taken`.
     ///
-    /// Where all are taken, ranges wider than a usual one no longer count: a route into 10.0.0.0/8,
-    /// as of a VPN, gives way to a narrower one. The defaults are the last resort.
+    /// If every candidate overlaps, taken ranges wider than /16 are ignored: a route such as a VPN's 10.0.0.0/8 loses
+    /// to a more specific one. The defaults are the last resort.
     ///
     /// # Errors
-    /// [`SettingsError`] if the ranges that were named cannot be used, or not together.
+    /// [`SettingsError`] if a given range has an invalid size or the two overlap.
     pub fn beside(
         pods: Option<Range>,
         services: Option<Range>,
@@ -40,7 +40,7 @@ impl Settings {
     }
 }
 
-/// The first pair whose ranges are free as far as they are needed.
+/// The first candidate pair in which each range that is still needed is free.
 fn choose(pods: Option<Range>, services: Option<Range>, taken: &[Range]) -> Option<(Range, Range)> {
     let range = |second| Range::new(Ipv4Addr::new(10, second, 0, 0), PREFIX);
     let named: Vec<Range> = pods.into_iter().chain(services).collect();

@@ -1,4 +1,4 @@
-//! The ports of a service at the nodes' addresses.
+//! Allocates a Service's node ports.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,11 @@ use super::Settings;
 use super::allocate::{Others, around, exhausted};
 use crate::stamp::digest;
 
-/// The first so many ports are given only when all others are in use: they are for people who ask
-/// for a certain one. Kubernetes' bounds.
+/// Size limits of the static band: the first ports of the range, left for Services that request a specific port and
+/// only allocated automatically when all others are taken. Same limits as in Kubernetes.
 const ASKED_FOR_MIN: u64 = 16;
 const ASKED_FOR_MAX: u64 = 128;
-/// The share of the range that this is.
+/// The static band is the range's size divided by this.
 const ASKED_FOR_SHARE: u64 = 32;
 
 pub(super) fn allocate(
@@ -64,19 +64,19 @@ pub(super) fn allocate(
     Ok(())
 }
 
-/// The port that is given or asked for.
+/// The port's `nodePort`, if it is set.
 fn asked(port: &Value) -> Option<u16> {
     let number = port["nodePort"].as_u64().filter(|number| *number != 0)?;
-    // Larger numbers are refused by admission; here they must not be taken for missing.
+    // Saturate, so that an oversized number is rejected as out of range instead of being treated as unset.
     Some(u16::try_from(number).unwrap_or(u16::MAX))
 }
 
-/// The service's own ports: number at the nodes, protocol, number at the service.
+/// The node ports assigned to this Service so far, as (node port, protocol, Service port).
 #[derive(Default)]
 struct Own(BTreeSet<(u16, String, u64)>);
 
 impl Own {
-    /// Takes a number for a port; false if it has that number for the same protocol already.
+    /// Assigns a node port. Returns false if the Service already uses it with the same protocol.
     fn claim(&mut self, port: &Value, number: u16) -> bool {
         let protocol = protocol(port);
         let twice = self
@@ -88,7 +88,7 @@ impl Own {
         !twice
     }
 
-    /// The number of a port that has the same number at the service, for another protocol.
+    /// The node port of another entry with the same Service port and a different protocol, if it can be shared.
     fn shared(&self, port: &Value) -> Option<u16> {
         let (protocol, at) = (protocol(port), port["port"].as_u64().unwrap_or(0));
         let mut same = self.0.iter().filter(|(_, p, n)| *n == at && *p != protocol);

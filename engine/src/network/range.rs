@@ -1,26 +1,26 @@
-//! A range of IPv4 addresses.
+//! IPv4 CIDR ranges.
 
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::str::FromStr;
 
-/// The addresses that share their leading bits.
+/// An IPv4 CIDR range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Range {
     first: u32,
     prefix: u8,
 }
 
-/// Why a text is not a range.
+/// Why a string is not a valid IPv4 CIDR range.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no range of IPv4 addresses: {why}")]
+#[error("{text:?} is not an IPv4 CIDR range: {why}")]
 pub struct NotRange {
     text: String,
     why: &'static str,
 }
 
 impl Range {
-    /// The range of this prefix (at most 32) that an address is in.
+    /// The range with this prefix length (capped at 32) that contains `address`.
     #[must_use]
     pub fn new(address: Ipv4Addr, prefix: u8) -> Self {
         let prefix = prefix.min(32);
@@ -30,50 +30,50 @@ impl Range {
         }
     }
 
-    /// How many leading bits all its addresses share.
+    /// The prefix length.
     #[must_use]
     pub const fn prefix(self) -> u8 {
         self.prefix
     }
 
-    /// How many addresses it has.
+    /// The number of addresses.
     #[must_use]
     pub fn len(self) -> u64 {
         1 << (32 - u32::from(self.prefix))
     }
 
-    /// Never: the smallest range is one address.
+    /// Always false: the smallest range has one address.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         false
     }
 
-    /// Its address number `n`, counted from 0; the last one for larger numbers.
+    /// The address at offset `n`, or the last address if `n` is out of range.
     #[must_use]
     pub fn nth(self, n: u64) -> Ipv4Addr {
         let offset = n.min(self.len() - 1);
         Ipv4Addr::from_bits(self.first + u32::try_from(offset).unwrap_or(0))
     }
 
-    /// Whether an address is in it.
+    /// Whether the range contains `address`.
     #[must_use]
     pub fn contains(self, address: Ipv4Addr) -> bool {
         address.to_bits() & mask(self.prefix) == self.first
     }
 
-    /// Whether an address is in both.
+    /// Whether the two ranges have an address in common.
     #[must_use]
     pub fn overlaps(self, other: Self) -> bool {
         self.contains(other.nth(0)) || other.contains(self.nth(0))
     }
 
-    /// Whether all addresses of another range are in it.
+    /// Whether `other` lies entirely within this range.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.prefix <= other.prefix && self.contains(other.nth(0))
     }
 
-    /// The ranges of a longer prefix that it is made of, in order.
+    /// Splits the range into subnets with the given prefix length, in order.
     pub fn split(self, prefix: u8) -> impl Iterator<Item = Self> {
         let prefix = prefix.clamp(self.prefix, 32);
         let count = 1_u64 << (prefix - self.prefix);
@@ -96,12 +96,12 @@ impl FromStr for Range {
         };
         let (address, prefix) = text
             .split_once('/')
-            .ok_or_else(|| no("it has no prefix, as in 10.42.0.0/16"))?;
+            .ok_or_else(|| no("the prefix length is missing, as in 10.42.0.0/16"))?;
         let address: Ipv4Addr = address
             .parse()
             .map_err(|_| no("it does not begin with an IPv4 address"))?;
         let prefix = prefix.parse().ok().filter(|prefix| *prefix <= 32);
-        let prefix = prefix.ok_or_else(|| no("its prefix must be between 0 and 32"))?;
+        let prefix = prefix.ok_or_else(|| no("the prefix length must be between 0 and 32"))?;
         let range = Self::new(address, prefix);
         if range.nth(0) != address {
             return Err(no("it must begin with the range's first address"));

@@ -203,19 +203,19 @@ fn ranges_that_cannot_work_are_refused() {
         (
             "10.0.0.0/24",
             "10.1.0.0/16",
-            "the range of pods must be between /8 and /23",
+            "the range for pods must be between /8 and /23",
         ),
         (
             "10.0.0.0/16",
             "10.1.0.0/28",
-            "the range of services must be between /12 and /24",
+            "the range for services must be between /12 and /24",
         ),
         (
             "10.0.0.0/16",
             "10.1.0.0/8",
             "must begin with the range's first address",
         ),
-        ("10.0.0.0", "10.1.0.0/16", "it has no prefix"),
+        ("10.0.0.0", "10.1.0.0/16", "the prefix length is missing"),
         (
             "fd00::/64",
             "10.1.0.0/16",
@@ -224,7 +224,7 @@ fn ranges_that_cannot_work_are_refused() {
         (
             "10.0.0.0/33",
             "10.1.0.0/16",
-            "its prefix must be between 0 and 32",
+            "the prefix length must be between 0 and 32",
         ),
     ];
     for (pods, services, expected) in cases {

@@ -1,5 +1,5 @@
-//! One request to apply a configuration: what the object becomes, who owns its fields then, or which
-//! managers the configuration is in conflict with. Worded as Kubernetes words it.
+//! Handles one server-side apply request: computes the new object and its field owners, or reports the conflicting
+//! managers. Messages use Kubernetes' wording.
 
 use serde_json::{Map, Value};
 use skiff_api::{Cause, Details, Reason, Status};
@@ -10,29 +10,29 @@ use crate::admit::metadata::ANNOTATIONS_BYTES_MAX;
 
 use super::{MANAGED, Scope, managed, merge, release, take_managed, walk};
 
-/// The manager of all fields that an object had before somebody applied to it.
+/// The manager that gets all existing fields when an object without `managedFields` is first applied to.
 const BEFORE: &str = "before-first-apply";
-/// `kubectl apply` by this name takes over what it has applied from the client's side.
+/// The manager name of `kubectl apply`, which may take over the fields of an earlier client-side apply.
 const KUBECTL: &str = "kubectl";
-/// Where that is noted.
+/// The annotation in which client-side apply records its configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// Who applies, and how.
+/// The parameters of a server-side apply request.
 #[derive(Clone, Copy, Debug)]
 pub struct Apply<'a> {
-    /// The name of its field manager.
+    /// The field manager's name.
     pub manager: &'a str,
-    /// Whether it takes fields from other managers.
+    /// Whether conflicting fields are taken from other managers instead of failing the request.
     pub force: bool,
-    /// To what.
+    /// The target of the request.
     pub scope: Scope<'a>,
 }
 
-/// Applies a configuration to an object, or to none: then it becomes one. What comes out still has to be
-/// admitted, by a [`super::Writer::Applier`].
+/// Applies a configuration to the live object, or creates a new object if there is none. The result must still be
+/// admitted, with [`super::Writer::Applier`].
 ///
 /// # Errors
-/// 400 for a configuration that is none, 409 for fields that others own, unless they are to be taken.
+/// 400 for an invalid configuration, 409 if it changes fields that other managers own and `force` is not set.
 pub fn apply(live: Option<Value>, config: &Value, request: &Apply<'_>) -> Result<Value, Status> {
     let (scope, of) = (&request.scope, request.scope.schema());
     check(config, request)?;
@@ -73,7 +73,7 @@ pub fn apply(live: Option<Value>, config: &Value, request: &Apply<'_>) -> Result
     Ok(new)
 }
 
-/// Refuses what is no configuration of the kind.
+/// Rejects a configuration that sets `managedFields`, has the wrong type, or has ambiguous list items.
 fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
     let scope = &request.scope;
     let bad = |message: String| Err(Status::failure(Reason::BadRequest, message));
@@ -103,7 +103,7 @@ fn check(config: &Value, request: &Apply<'_>) -> Result<(), Status> {
     ))
 }
 
-/// Who owns what of an object, as far as requests to this part of it are concerned.
+/// The object's current field owners. If it has none, all its fields are assigned to [`BEFORE`].
 fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     let version = scope.version();
     let known = managed(live).and_then(|entries| entries::read(entries, &version).ok());
@@ -120,8 +120,8 @@ fn owners(live: &Value, scope: &Scope<'_>) -> Vec<Entry> {
     owners
 }
 
-/// The fields that kubectl has applied from the client's side and that nobody has changed since: it takes
-/// them over without a conflict.
+/// The fields from kubectl's last client-side apply that are still unchanged. kubectl takes them over without a
+/// conflict.
 fn taken_over(live: Option<&Value>, request: &Apply<'_>) -> Fields {
     let (scope, of) = (&request.scope, request.scope.schema());
     let last = live.and_then(last_applied);
@@ -143,8 +143,8 @@ fn last_applied(object: &Value) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// Keeps kubectl's note up to date where there is one, for those who go back to apply from the client's side.
-/// As kubectl does, leaves it out if it has become too long.
+/// Updates kubectl's last-applied annotation if it exists, so that users can return to client-side apply. Like kubectl,
+/// drops it if the annotations become too large.
 fn note_last_applied(object: &mut Value, config: &Value, manager: &str) {
     if manager != KUBECTL || last_applied(object).is_none() {
         return;
@@ -167,7 +167,7 @@ fn annotations(object: &mut Value) -> Option<&mut Map<String, Value>> {
     metadata.get_mut("annotations")?.as_object_mut()
 }
 
-/// Refuses to change fields that others own, but for those that are taken over.
+/// Returns a conflict error if `changed` includes fields that other managers own, except those in `taken`.
 fn refuse_conflicts(
     owners: &[Entry],
     changed: &Fields,

@@ -1,40 +1,39 @@
-//! `metadata.managedFields`: which manager owns which fields of an object, since when and by which kind
-//! of request.
+//! Parses and serializes `metadata.managedFields`: each manager's fields, operation and timestamp.
 
 use serde_json::{Map, Value};
 use skiff_api::Millis;
 
 use super::fields::{Fields, Malformed, quote};
 
-/// Entries of updates at most, as in Kubernetes. With more of them the oldest become one.
+/// Maximum number of `Update` entries, as in Kubernetes. Beyond this, the oldest ones are merged.
 const UPDATES_MAX: usize = 10;
-/// The manager of that one.
+/// The manager name of the merged entry.
 const ANCIENT: &str = "ancient-changes";
 
-/// How a manager came to own its fields.
+/// The kind of request through which a manager acquired its fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Operation {
-    /// It applied them.
+    /// Server-side apply.
     Apply,
-    /// It created, updated or patched the object.
+    /// A create, update or patch.
     Update,
 }
 
-/// Whose fields they are. The order is the one in which Kubernetes names managers in messages.
+/// Identifies a field owner. Sorts in the order in which Kubernetes lists managers in messages.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Manager {
-    /// The name of the program, `fieldManager` of its requests.
+    /// The `fieldManager` of its requests.
     pub(super) name: String,
     pub(super) operation: Operation,
-    /// The part of the object that it writes; empty for the whole.
+    /// The subresource that it writes; empty for the main resource.
     pub(super) subresource: String,
 }
 
-/// The fields of one manager.
+/// One `managedFields` entry: a manager and the fields that it owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) manager: Manager,
-    /// When they last changed, as `metav1.Time`; empty if it is not known.
+    /// When the entry last changed, as a `metav1.Time`; empty if unknown.
     pub(super) time: String,
     pub(super) fields: Fields,
 }
@@ -48,11 +47,11 @@ impl Operation {
     }
 }
 
-/// Reads `managedFields`. Entries of another API group than `version`'s tell nothing of the object's
-/// fields: they are left out.
+/// Parses `managedFields`. Entries from a different API group than `version` are skipped, because their paths do not
+/// apply to this object.
 ///
 /// # Errors
-/// An entry is not as it must be.
+/// An entry is malformed.
 pub(super) fn read(entries: &Value, version: &str) -> Result<Vec<Entry>, Malformed> {
     let entries = entries.as_array().ok_or(Malformed)?;
     let read = entries.iter().map(|entry| {
@@ -89,7 +88,7 @@ fn group(api_version: &str) -> &str {
     api_version.split_once('/').map_or("", |(group, _)| group)
 }
 
-/// Writes `managedFields` as JSON: appliers first, then the oldest first; `None` if there is nothing to say.
+/// Serializes `managedFields`: `Apply` entries first, then oldest first. Returns `None` if no entry has any fields.
 pub(super) fn write(mut entries: Vec<Entry>, version: &str) -> Option<String> {
     entries.retain(|entry| !entry.fields.is_empty());
     entries.sort_by(|a, b| {
@@ -119,7 +118,7 @@ impl Entry {
             (",\"time\":", &self.time),
         ];
         for (name, text) in texts {
-            // The name of a manager may be empty.
+            // Omit empty values, except for the manager name, which may be empty.
             if !text.is_empty() || name.starts_with(",\"manager") {
                 out.push_str(name);
                 quote(text, out);
@@ -129,7 +128,7 @@ impl Entry {
     }
 }
 
-/// Adds fields to those of a manager, which has them since `at`.
+/// Adds fields to a manager's entry, creating it if necessary, and sets its timestamp to `at`.
 pub(super) fn give(entries: &mut Vec<Entry>, manager: Manager, fields: Fields, at: Millis) {
     let time = at.rfc3339();
     match entries.iter_mut().find(|entry| entry.manager == manager) {
@@ -145,7 +144,7 @@ pub(super) fn give(entries: &mut Vec<Entry>, manager: Manager, fields: Fields, a
     }
 }
 
-/// Makes one entry of the oldest updates while there are too many.
+/// Merges the oldest `Update` entries until at most [`UPDATES_MAX`] remain.
 pub(super) fn cap(entries: &mut Vec<Entry>) {
     loop {
         let updates = entries.iter().enumerate();
@@ -171,7 +170,7 @@ pub(super) fn cap(entries: &mut Vec<Entry>) {
     }
 }
 
-/// Whether a client asks that it be forgotten who owns what: an empty list, or one empty entry.
+/// Whether a client asks to clear `managedFields`, by sending an empty list or a single empty entry.
 pub(super) fn is_reset(entries: &Value) -> bool {
     match entries.as_array().map(Vec::as_slice) {
         Some([]) => true,

@@ -1,53 +1,54 @@
-//! Sets of fields, in memory and in the form of `managedFields` (`fieldsV1`). Knows nothing of schemas.
+//! Sets of field paths, in memory and in the `fieldsV1` format of `managedFields`. Independent of schemas.
 
 use std::fmt;
 
 use serde_json::{Map, Value};
 
-/// Marks a field that belongs to a set beside fields inside of it.
+/// The `fieldsV1` key that marks a field as a member itself, in addition to its children.
 const SELF: &str = ".";
 
-/// A step from a value to a part of it, written as in `fieldsV1`: `f:spec`, `k:{"name":"web"}`, `v:"a"`.
+/// One path element in `fieldsV1` syntax: `f:spec`, `k:{"name":"web"}`, `v:"a"`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Step(String);
 
-/// A set of fields, as a tree: what of a value belongs to the set, and what of its parts does.
+/// A set of field paths, stored as a tree with one node per path element.
 ///
-/// A step never leads to an empty set.
+/// Invariant: no child is an empty set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Fields {
-    /// Whether the value itself belongs to the set.
+    /// Whether this node's own path is in the set.
     pub(super) is_member: bool,
-    /// In their order, each once. Most values have few fields, and a set is made for each write.
+    /// The children, sorted and unique. A `Vec`, because most nodes have few children and a set is built for every
+    /// write.
     steps: Vec<(Step, Fields)>,
 }
 
-/// Why a text names no part of a value.
+/// The input is not valid `managedFields` syntax.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Malformed;
 
 impl Step {
-    /// The step to a field of an object, or to a key of a map.
+    /// The step to an object's field or a map's key.
     pub(super) fn field(name: &str) -> Self {
         Self(["f:", name].concat())
     }
 
-    /// The step to the item of a list that has these values in its key fields.
+    /// The step to the list item with these key field values.
     pub(super) fn item(keys: Map<String, Value>) -> Self {
         Self(format!("k:{}", Value::Object(keys)))
     }
 
-    /// The step to an item of a set.
+    /// The step to an item of a list with set semantics.
     pub(super) fn value(value: &Value) -> Self {
         Self(format!("v:{value}"))
     }
 
-    /// The name of the field that the step leads to, if it leads to one.
+    /// The field name, if this is an `f:` step.
     pub(super) fn name(&self) -> Option<&str> {
         self.0.strip_prefix("f:")
     }
 
-    /// Reads a step. `None` for kinds of steps that a later version of Kubernetes may have.
+    /// Parses a step. Returns `None` for unknown step types, which a later Kubernetes version may add.
     fn parse(text: &str) -> Result<Option<Self>, Malformed> {
         let (kind, rest) = text.split_once(':').ok_or(Malformed)?;
         match kind {
@@ -69,7 +70,7 @@ impl Step {
     }
 }
 
-/// As messages write it: `.spec`, `[name="web"]`, `[="a"]`, `[0]`.
+/// Formats the step for messages: `.spec`, `[name="web"]`, `[="a"]`, `[0]`.
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.split_once(':') {
@@ -90,7 +91,7 @@ impl fmt::Display for Step {
 }
 
 impl Fields {
-    /// The set of just the value itself.
+    /// The set that contains only the root path.
     pub(super) fn whole() -> Self {
         Self {
             is_member: true,
@@ -102,21 +103,21 @@ impl Fields {
         !self.is_member && self.steps.is_empty()
     }
 
-    /// What of a part belongs to the set.
+    /// The subtree under `step`.
     pub(super) fn get(&self, step: &Step) -> Option<&Self> {
         let place = self.steps.binary_search_by(|(own, _)| own.cmp(step));
         let (_, fields) = self.steps.get(place.ok()?)?;
         Some(fields)
     }
 
-    /// What of a field belongs to the set.
+    /// The subtree under the field `name`.
     pub(super) fn field_mut(&mut self, name: &str) -> Option<&mut Self> {
         let mut steps = self.steps.iter_mut();
         let (_, fields) = steps.find(|(step, _)| step.name() == Some(name))?;
         Some(fields)
     }
 
-    /// Takes out fields with all that is in them.
+    /// Removes the named fields with their subtrees.
     pub(super) fn leave_out(&mut self, names: &[&str]) {
         let is_one = |step: &Step| step.name().is_some_and(|name| names.contains(&name));
         self.steps.retain(|(step, _)| !is_one(step));
@@ -129,7 +130,7 @@ impl Fields {
         self.steps = own.into_iter().chain(other.steps).collect::<Self>().steps;
     }
 
-    /// Takes out the fields of another set. What is inside of them stays, unless it is in that set too.
+    /// Removes the paths in `other`. Their children remain, unless they are in `other` too.
     pub(super) fn subtract(&mut self, other: &Self) {
         self.is_member &= !other.is_member;
         self.steps.retain_mut(|(step, own)| {
@@ -140,7 +141,7 @@ impl Fields {
         });
     }
 
-    /// The fields that are in both sets.
+    /// The intersection of two sets.
     pub(super) fn shared(&self, other: &Self) -> Self {
         let both = self.steps.iter().filter_map(|(step, fields)| {
             let theirs = other.get(step)?;
@@ -152,7 +153,7 @@ impl Fields {
         }
     }
 
-    /// The paths of all fields, as messages write them: `.spec.containers[name="web"].image`.
+    /// All paths in the set, formatted for messages: `.spec.containers[name="web"].image`.
     pub(super) fn paths(&self) -> Vec<String> {
         let mut paths = Vec::new();
         self.collect("", &mut paths);
@@ -168,10 +169,10 @@ impl Fields {
         }
     }
 
-    /// Reads `fieldsV1`.
+    /// Parses `fieldsV1`.
     ///
     /// # Errors
-    /// The value is no such set.
+    /// The value is not valid `fieldsV1`.
     pub(super) fn read(value: &Value) -> Result<Self, Malformed> {
         let Value::Object(steps) = value else {
             return Err(Malformed);
@@ -192,7 +193,7 @@ impl Fields {
         })
     }
 
-    /// Appends `fieldsV1`.
+    /// Appends the set as `fieldsV1` JSON.
     pub(super) fn write(&self, out: &mut String) {
         self.write_after("{", out);
     }
@@ -205,14 +206,14 @@ impl Fields {
             }
             quote(text, out);
             let marks_itself = fields.is_member && !fields.steps.is_empty();
-            // The name of the mark comes before all steps.
+            // The `"."` marker sorts before all steps, so it is written first.
             fields.write_after(if marks_itself { ":{\".\":{}" } else { ":{" }, out);
         }
         out.push('}');
     }
 }
 
-/// Appends a text in JSON.
+/// Appends a JSON string literal.
 pub(super) fn quote(text: &str, out: &mut String) {
     let is_plain = |byte: u8| byte >= b' ' && byte != b'"' && byte != b'\\';
     if text.bytes().all(is_plain) {
@@ -222,12 +223,12 @@ pub(super) fn quote(text: &str, out: &mut String) {
     }
 }
 
-/// A set of fields of parts.
+/// Builds a set from child subtrees, merging duplicates and dropping empty ones.
 impl FromIterator<(Step, Fields)> for Fields {
     fn from_iter<T: IntoIterator<Item = (Step, Fields)>>(parts: T) -> Self {
         let parts = parts.into_iter().filter(|(_, fields)| !fields.is_empty());
         let mut steps: Vec<(Step, Self)> = parts.collect();
-        // Nearly always they are in order: then this is one look at each.
+        // The steps are almost always sorted already, which makes this sort linear.
         steps.sort_by(|(one, _), (other, _)| one.cmp(other));
         steps.dedup_by(|(later, more), (step, fields)| {
             let is_same = later == step;

@@ -1,5 +1,5 @@
-//! What applying does to a value: what is claimed is merged in; what is given up and has no other owner
-//! goes. Knows nothing of managers.
+//! The value side of server-side apply: merges the applied fields in, and prunes fields that the applier dropped and no
+//! other manager owns. Independent of who the managers are.
 
 use std::collections::BTreeMap;
 
@@ -9,18 +9,18 @@ use skiff_api::schema::{Node, Type};
 use super::fields::{Fields, Step};
 use super::walk::{Part, item_step, parts};
 
-/// Objects that nothing can be without, though all that was applied of them may be given up.
+/// Top-level fields that are never pruned, even if everything applied inside them is dropped.
 const LASTING: [&str; 3] = ["metadata", "spec", "status"];
 
 /// An item of the old list.
 enum Old {
-    /// The configuration has it at this place.
+    /// The item is in the configuration, at this index.
     Claimed(usize),
-    /// The configuration does not name it.
+    /// The item is not in the configuration.
     Other(Value),
 }
 
-/// The old value with all that a configuration of the same type claims.
+/// Merges an applied configuration into the old value of the same type.
 pub(super) fn merged(old: Value, config: &Value, of: Type<'_>) -> Value {
     let (Some(claims), Some(_)) = (parts(config, of), parts(&old, of)) else {
         return config.clone();
@@ -46,7 +46,7 @@ fn joined(old: Option<Value>, part: &Part<'_, '_>) -> Value {
     }
 }
 
-/// Claimed items come in the order of the configuration, the others between them where they were.
+/// Merges lists. Applied items follow the configuration's order; other items keep their relative positions.
 fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<Value> {
     let Node::List(item, kind) = of.node() else {
         return old;
@@ -80,9 +80,9 @@ fn merged_items(old: Vec<Value>, claims: &[Part<'_, '_>], of: Type<'_>) -> Vec<V
     items
 }
 
-/// Takes out of an object what was applied `before` and is not `kept`: neither applied again nor owned by
-/// another manager. An object or item of which nothing is kept goes with all that is in it, such as
-/// defaults; a map or list of the user's keeps what somebody else has put there.
+/// Removes the fields that were applied `before` and are not `kept` (applied again, or owned by another manager). A
+/// struct or list item with no kept field is removed entirely, including its defaults. A free-form map or list keeps
+/// the entries that others added.
 pub(super) fn prune(object: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) {
     let mut kept = kept.clone();
     let lasting = LASTING.map(|name| (Step::field(name), Fields::whole()));
@@ -112,7 +112,7 @@ fn prune_parts(value: &mut Value, of: Type<'_>, before: &Fields, kept: &Fields) 
     }
 }
 
-/// Whether a part goes as a whole. If not, it loses what is given up inside of it.
+/// Returns true if the whole value must be removed. Otherwise prunes its children in place.
 fn is_given_up(
     value: &mut Value,
     of: Type<'_>,

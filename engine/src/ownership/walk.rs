@@ -1,4 +1,4 @@
-//! Which fields a value has, and which differ between two values, by the schema of their type.
+//! Lists the fields of a value and diffs two values, guided by the schema of their type.
 
 use std::collections::BTreeSet;
 
@@ -7,21 +7,21 @@ use skiff_api::schema::{ListKind, Name, Node, Type};
 
 use super::fields::{Fields, Step};
 
-/// A part of a value that is owned by itself.
+/// A child of a value (field, map entry or list item) that can have its own owner.
 pub(super) struct Part<'v, 's> {
     pub(super) step: Step,
     pub(super) value: &'v Value,
     pub(super) of: Type<'s>,
-    /// Whether it is an item of a list.
+    /// Whether this is a list item.
     pub(super) is_item: bool,
 }
 
-/// What differs between two values.
+/// The difference between two values.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     /// Fields that only the old value has.
     pub(super) gone: Fields,
-    /// Fields that only the new value has, or that have another content in it.
+    /// Fields that were added or changed in the new value.
     pub(super) set: Fields,
 }
 
@@ -31,8 +31,8 @@ impl Changes {
     }
 }
 
-/// The parts of a value, or `None` if it changes as a whole. So does a list whose items cannot be told
-/// apart: Kubernetes lets the same key occur twice, as in `env`.
+/// The children of a value, or `None` if it is atomic. A list with ambiguous items also counts as atomic: Kubernetes
+/// allows duplicate keys in lists such as `env`.
 pub(super) fn parts<'v, 's>(value: &'v Value, of: Type<'s>) -> Option<Vec<Part<'v, 's>>> {
     match value {
         Value::Object(fields) if !is_atomic(of) => {
@@ -80,7 +80,7 @@ fn is_atomic(of: Type<'_>) -> bool {
     )
 }
 
-/// How an item of a list is told apart from the others.
+/// The step that identifies a list item; `None` if the list is atomic or the item has no key.
 pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<Step> {
     match (kind, item) {
         (ListKind::Atomic, _) => None,
@@ -99,13 +99,13 @@ pub(super) fn item_step(item: &Value, of: Type<'_>, kind: &ListKind) -> Option<S
     }
 }
 
-/// Whether each step leads to one part only.
+/// Whether all parts have different steps.
 fn are_distinct(parts: &[Part<'_, '_>]) -> bool {
     let steps: BTreeSet<&Step> = parts.iter().map(|part| &part.step).collect();
     steps.len() == parts.len()
 }
 
-/// The fields that somebody claims who applies a value.
+/// The fields that a manager claims by applying this value.
 pub(super) fn claimed(value: &Value, of: Type<'_>) -> Fields {
     let Some(parts) = parts(value, of) else {
         return Fields::whole();
@@ -121,7 +121,7 @@ pub(super) fn claimed(value: &Value, of: Type<'_>) -> Fields {
     fields
 }
 
-/// What differs between two values of a type; a missing one has no fields.
+/// Diffs two values of the same type. A missing value has no fields.
 pub(super) fn changes(old: Option<&Value>, new: Option<&Value>, of: Type<'_>) -> Changes {
     if old == new {
         return Changes::default();
@@ -130,7 +130,7 @@ pub(super) fn changes(old: Option<&Value>, new: Option<&Value>, of: Type<'_>) ->
     if let (Some(before), Some(after)) = (&before, &after)
         && before.is_some() != after.is_some()
     {
-        // Two shapes that have nothing in common.
+        // One value is atomic and the other is not: treat it as a removal plus an addition.
         return Changes {
             gone: changes(old, None, of).gone,
             set: changes(None, new, of).set,
@@ -157,7 +157,7 @@ fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
         let other = after.next_if(|new| new.step == part.step);
         let is_gone = other.is_none();
         let mut inner = changes(Some(part.value), other.map(|other| other.value), part.of);
-        // With a part that goes, so does whatever anybody owns of it.
+        // A removed part is itself in the removed set, so that its owners lose it.
         inner.gone.is_member |= is_gone;
         if !inner.gone.is_empty() {
             gone.push((part.step.clone(), inner.gone));
@@ -171,16 +171,16 @@ fn between(before: Vec<Part<'_, '_>>, after: Vec<Part<'_, '_>>) -> Changes {
     }
 }
 
-/// The parts by their steps. Those of an object are in this order already.
+/// Sorts the parts by step. An object's fields are already sorted.
 fn in_order<'v, 's>(mut parts: Vec<Part<'v, 's>>) -> std::vec::IntoIter<Part<'v, 's>> {
     parts.sort_by(|one, other| one.step.cmp(&other.step));
     parts.into_iter()
 }
 
-/// The fields of a part that the old value does not have.
+/// The fields of a newly added part.
 fn added(part: Part<'_, '_>) -> (Step, Fields) {
     let mut inner = changes(None, Some(part.value), part.of);
-    // An object of known fields is no more than these.
+    // A struct is represented only by its fields; list items, maps and scalars are members themselves.
     inner.set.is_member |= part.is_item || !matches!(part.of.node(), Node::Object(_));
     (part.step, inner.set)
 }
@@ -205,7 +205,7 @@ pub(super) fn ambiguity(value: &Value, of: Type<'_>) -> Option<String> {
             None if *kind == ListKind::Atomic => return None,
             None => {
                 return Some(format!(
-                    ": element {index}: it has none of the fields that tell items apart"
+                    ": element {index}: it has none of the list's key fields"
                 ));
             }
         }

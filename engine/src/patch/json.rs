@@ -1,25 +1,24 @@
-//! RFC 6902: a list of operations, done in order; if one fails, nothing is done.
-//! Errors read as those of the library that kube-apiserver uses.
+//! JSON patch (RFC 6902): operations applied in order, all or nothing. Error messages match the library that
+//! kube-apiserver uses.
 
 use serde_json::{Map, Value};
 
 use super::{DEPTH_MAX, PatchError, too_deep, type_name};
 
-/// Operations in one patch; kube-apiserver's own limit.
+/// Maximum number of operations in one patch, as in kube-apiserver.
 const OPERATIONS_MAX: usize = 10_000;
 
-/// Values that all `copy` operations of one patch may add up to, counted in nodes and bytes of
-/// text: a patch of a few bytes must not be able to double an object again and again.
+/// Limit on the total size that a patch's `copy` operations may add, in nodes plus string bytes. Keeps a tiny patch
+/// from growing an object exponentially.
 const COPIED_MAX: usize = 3 << 20;
 
-/// Items that all operations of one patch may push aside in lists, by inserting or removing before
-/// them: some ten milliseconds of work.
+/// Limit on the total number of list items that a patch's inserts and removals may shift. This is about 10 ms of work.
 const MOVED_MAX: usize = 10_000_000;
 
 /// Applies the operations in order.
 ///
 /// # Errors
-/// The patch is no list of operations, one of them does not apply, or they ask for too much.
+/// The patch is not a list of operations, an operation does not apply, or a limit is exceeded.
 pub(super) fn apply(object: Value, patch: Value) -> Result<Value, PatchError> {
     let Value::Array(operations) = patch else {
         let found = type_name(&patch);
@@ -60,7 +59,7 @@ impl Operation {
         };
         let op = text(&mut fields, "op")?;
         let path = Pointer::parse(text(&mut fields, "path")?)?;
-        // As with kube-apiserver, one that is left out is null.
+        // As in kube-apiserver, a missing `value` counts as null.
         let value = |fields: &mut Map<String, Value>| fields.remove("value").unwrap_or_default();
         Ok(match op.as_str() {
             "add" => Self::Add {
@@ -89,7 +88,7 @@ impl Operation {
     }
 }
 
-/// An RFC 6901 pointer: its text for messages, its tokens unescaped.
+/// An RFC 6901 JSON pointer: the original text for messages, and its unescaped tokens.
 struct Pointer {
     text: String,
     tokens: Vec<String>,
@@ -118,7 +117,7 @@ impl Pointer {
         Ok(Self { text, tokens })
     }
 
-    /// The way to the parent, and the last token; none for the whole document.
+    /// Splits into the parent's tokens and the last token; `None` for the document root.
     fn split(&self) -> Option<(&[String], &str)> {
         self.tokens
             .split_last()
@@ -189,7 +188,7 @@ impl Document {
             .try_fold(&self.root, |at, token| step(at, token))
     }
 
-    /// The map or list that holds what the path names; none for the whole document.
+    /// The map or list that contains the path's target; `None` for the document root.
     fn parent(&mut self, op: &str, path: &Pointer) -> Result<Option<&mut Value>, PatchError> {
         let Some((way, last)) = path.split() else {
             return Ok(None);
@@ -206,7 +205,7 @@ impl Document {
         {
             *moved += list.len();
             if *moved > MOVED_MAX {
-                let message = "the operations of the patch move too many items of long lists";
+                let message = "the patch inserts or removes too many items in long lists";
                 return Err(PatchError::TooLarge(message.into()));
             }
         }
@@ -273,7 +272,7 @@ impl Document {
         };
         let last = path.tokens.last().map_or("", String::as_str);
         let place = match parent {
-            // Against the RFC, kube-apiserver replaces a key that is missing, and webhooks rely on it.
+            // Contrary to the RFC, kube-apiserver lets `replace` create a missing key, and webhooks rely on that.
             Value::Object(map) => Some(map.entry(last).or_insert(Value::Null)),
             Value::Array(list) => position(last).and_then(|at| list.get_mut(at)),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
@@ -297,7 +296,7 @@ fn step<'a>(at: &'a Value, token: &str) -> Option<&'a Value> {
     }
 }
 
-/// An array index as RFC 6901 writes it: digits, no leading zero.
+/// Parses an RFC 6901 array index: digits without a leading zero.
 fn position(token: &str) -> Option<usize> {
     let plain = token == "0" || !token.starts_with('0');
     (plain && token.bytes().all(|b| b.is_ascii_digit()))
@@ -305,7 +304,7 @@ fn position(token: &str) -> Option<usize> {
         .flatten()
 }
 
-/// Equal as JSON: numbers by their value, 1 and 1.0 alike.
+/// JSON equality, comparing numbers by value so that 1 equals 1.0.
 fn same(a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Number(a), Value::Number(b)) => {
@@ -323,7 +322,7 @@ fn same(a: &Value, b: &Value) -> bool {
     }
 }
 
-/// How many levels a value has: 1 for a plain one.
+/// The nesting depth of a value; 1 for a scalar.
 fn height(value: &Value) -> usize {
     let inner = match value {
         Value::Array(list) => list.iter().map(height).max(),
@@ -333,7 +332,7 @@ fn height(value: &Value) -> usize {
     1 + inner.unwrap_or(0)
 }
 
-/// About what a value costs: a unit for each node, and its text.
+/// The approximate size of a value: one per node, plus the length of its strings and keys.
 fn weight(value: &Value) -> usize {
     1 + match value {
         Value::String(text) => text.len(),

@@ -1,4 +1,4 @@
-//! RFC 7386: a patch that looks like the object; null deletes, lists are replaced.
+//! JSON merge patch (RFC 7386): maps are merged, lists are replaced, and null deletes a field.
 
 use serde_json::{Map, Value};
 

@@ -1,9 +1,8 @@
-//! Kubernetes' strategic merge patch: as a merge patch, but lists are merged by the key of their
-//! items, and directives say what a plain patch cannot: `$patch`, `$retainKeys`,
-//! `$setElementOrder/…`, `$deleteFromPrimitiveList/…`.
+//! Kubernetes' strategic merge patch. Like a JSON merge patch, but lists are merged by their items' merge key, and
+//! there are directives: `$patch`, `$retainKeys`, `$setElementOrder/…`, `$deleteFromPrimitiveList/…`.
 //!
-//! Order of lists and all errors follow kube-apiserver, because kubectl computes its patches
-//! against exactly these rules. `list.rs` merges and orders lists; here maps and directives.
+//! List order and all errors must match kube-apiserver, because kubectl computes its patches against exactly those
+//! rules. This module handles maps and directives; `list` merges and orders lists.
 
 mod list;
 
@@ -19,7 +18,7 @@ const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 
 type Fields = Map<String, Value>;
 
-/// Applies a strategic merge patch to an object of that type.
+/// Applies a strategic merge patch to an object with the schema `of`.
 ///
 /// # Errors
 /// The patch is not a map, a directive is malformed, or a list item lacks its merge key.
@@ -44,7 +43,7 @@ struct Rule<'s> {
 }
 
 impl<'s> Rule<'s> {
-    /// The rule for the list under a key of an object of that type.
+    /// The merge rule for the list in the field `key` of the type `of`.
     fn of(of: Type<'s>, key: &str) -> Self {
         let (field, list) = of.below(key);
         Self {
@@ -54,7 +53,7 @@ impl<'s> Rule<'s> {
     }
 }
 
-/// What `$patch` asks for.
+/// The value of a `$patch` directive.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Directive {
     Merge,
@@ -63,7 +62,7 @@ enum Directive {
 }
 
 impl Directive {
-    /// Takes the directive out of a map.
+    /// Removes `$patch` from a map and parses it.
     fn take(fields: &mut Fields) -> Result<Option<Self>, PatchError> {
         let Some(word) = fields.remove(PATCH) else {
             return Ok(None);
@@ -149,7 +148,7 @@ fn retain_keys(original: &mut Fields, patch: &mut Fields) -> Result<(), PatchErr
     Ok(())
 }
 
-/// `$deleteFromPrimitiveList/finalizers: [x]` takes x out of the list.
+/// `$deleteFromPrimitiveList/finalizers: [x]` removes x from `finalizers`.
 fn delete_from_sets(original: &mut Fields, patch: &mut Fields) -> Result<(), PatchError> {
     for (name, doomed) in take_directives(patch, DELETE_FROM) {
         let Value::Array(doomed) = doomed else {
@@ -166,7 +165,7 @@ fn delete_from_sets(original: &mut Fields, patch: &mut Fields) -> Result<(), Pat
     Ok(())
 }
 
-/// `$setElementOrder/containers: [{name: a}, …]`: merges the list it is about and orders it.
+/// `$setElementOrder/containers: [{name: a}, …]` merges `containers` and sorts it in the given order.
 fn merge_ordered_lists(
     original: &mut Fields,
     patch: &mut Fields,
@@ -182,7 +181,7 @@ fn merge_ordered_lists(
             Some(Value::Null) | None => Ok(None),
             Some(other) => Err(expected("slice", &other)),
         };
-        // A null says that the list goes, whatever order is given for it.
+        // Null deletes the list, even if an order is given for it.
         if patch.get(&name).is_some_and(Value::is_null) {
             continue;
         }
@@ -197,7 +196,7 @@ fn merge_ordered_lists(
     Ok(())
 }
 
-/// The patch's directives with a prefix, by the name of the field that they are about.
+/// Removes the directives with this prefix from the patch, and returns them with their target field names.
 fn take_directives(patch: &mut Fields, prefix: &str) -> Vec<(String, Value)> {
     let names: Vec<String> = patch
         .keys()
@@ -213,8 +212,8 @@ fn take_directives(patch: &mut Fields, prefix: &str) -> Vec<(String, Value)> {
         .collect()
 }
 
-/// What remains of a part of the patch that had nothing to merge with: no nulls, no directives;
-/// nothing at all if it asked for its own deletion.
+/// Strips nulls and directives from a patch value that has nothing to merge with. Returns `None` if it has `$patch:
+/// delete`.
 fn clean(value: Value) -> Result<Option<Value>, PatchError> {
     match value {
         Value::Object(mut fields) => match Directive::take(&mut fields)? {
@@ -252,7 +251,7 @@ fn cleaned(fields: Fields) -> Result<Fields, PatchError> {
     Ok(out)
 }
 
-/// `{"$patch": "replace"}` in a list is about the list, and is no item of it.
+/// Whether a list item is only a directive, such as `{"$patch": "replace"}`, which applies to the list itself.
 fn is_bare_directive(item: &Value) -> bool {
     item.as_object()
         .is_some_and(|fields| fields.len() == 1 && fields.contains_key(PATCH))

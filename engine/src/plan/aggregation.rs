@@ -1,5 +1,6 @@
-//! Gives a ClusterRole with an `aggregationRule` the rules of the ClusterRoles that it selects.
-//! Only rules that somebody wrote count, so roles that select each other keep nothing that was withdrawn.
+//! The ClusterRole aggregation controller: sets the rules of a ClusterRole with an `aggregationRule` to those of the
+//! ClusterRoles that it selects. Only the rules of non-aggregated roles count, so roles that select each other cannot
+//! keep a removed rule alive.
 
 use std::collections::BTreeSet;
 

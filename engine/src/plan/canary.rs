@@ -1,9 +1,8 @@
-//! Steers canaries that judge themselves: begins them, and carries out what `crate::canary` judges.
+//! The canary controller: starts automatic canaries and applies the verdicts of `crate::canary`.
 //!
-//! What gateways counted never touches the log: it is an argument, as heartbeats are for node
-//! health. Owns two annotations of such an Ingress, `canary-weight` while the canary is judged and
-//! `canary-status`; whatever a person changes at the same time wins, since the write is guarded by
-//! the Ingress' revision.
+//! The gateways' request counts are passed in as an argument and never written to the log. The controller owns two
+//! Ingress annotations: `canary-status`, and `canary-weight` while the analysis runs. A concurrent manual change wins,
+//! because the write is guarded by the Ingress's revision.
 
 #[cfg(test)]
 mod tests;
@@ -22,31 +21,31 @@ use crate::event::{self, Note, Severity};
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// What the leader remembers of a canary's step.
+/// The leader's in-memory statistics for a canary's current step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Memory {
-    /// The step that all of this is about.
+    /// The step that these statistics belong to.
     pub step: Step,
-    /// How long it has been seen at that.
+    /// How long the leader has observed the canary at this step.
     pub age: Duration,
-    /// What was counted of the stable version meanwhile.
+    /// The stable version's response counts during this step.
     pub stable: Counts,
-    /// What was counted of the canary.
+    /// The canary's response counts during this step.
     pub canary: Counts,
-    /// It was told already that the step waits for something.
+    /// Whether a `CanaryWaiting` Event has already been recorded for this step.
     pub told: bool,
 }
 
-/// What to do about a canary.
+/// The writes that the controller has decided on for a canary.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Steering {
-    /// The Ingress as it is to be. What is `said` is true only once this is done.
+    /// The update to the Ingress, if any. The Event is accurate only after this write succeeds.
     pub write: Option<Write>,
-    /// An Event.
+    /// The write that records the Event.
     pub said: Write,
 }
 
-/// The canary of an Ingress that is to be judged; `None` if there is none, or a verdict on it.
+/// The Ingress's automatic canary; `None` if it has none, or if it is already promoted or rolled back.
 #[must_use]
 pub fn auto(ingress: &Object) -> Option<Auto> {
     if ingress.meta().deletion.is_some() {
@@ -58,7 +57,7 @@ pub fn auto(ingress: &Object) -> Option<Auto> {
     auto.verdict().is_none().then_some(auto)
 }
 
-/// Decides about the canary of an Ingress; `None` if there is nothing to do or say.
+/// Reconciles the canary of an Ingress; `None` if there is nothing to change or report.
 #[must_use]
 pub fn canary(
     state: &State,
@@ -66,7 +65,7 @@ pub fn canary(
     memory: &Memory,
     stamper: &mut Stamper,
 ) -> Option<Steering> {
-    // What was counted of another step says nothing about this one.
+    // Statistics from a different step do not apply to the current one.
     let auto = auto(ingress).filter(|auto| auto.step == memory.step)?;
     let turn = if auto.status.is_none() {
         begin(state, ingress, &auto)
@@ -89,7 +88,7 @@ pub fn canary(
     })
 }
 
-/// A change of an Ingress, if any, and how it is told.
+/// A decision about a canary: an optional change to the Ingress, and the Event that reports it.
 struct Turn {
     change: Option<Change>,
     severity: Severity,
@@ -97,11 +96,11 @@ struct Turn {
     message: String,
 }
 
-/// What becomes of the annotations.
+/// The new values of the canary's annotations.
 struct Change {
     weight_percent: u8,
     phase: Phase,
-    /// Why, if that is not plain.
+    /// The reason for a rollback; empty in the other phases.
     why: String,
 }
 
@@ -136,9 +135,9 @@ impl Turn {
     }
 }
 
-/// The first step: as far as its owner has set it, or one step from nothing.
+/// Starts the canary at the weight that the user has set, or else at one step above zero.
 fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<Turn> {
-    // A canary whose pods are yet to start would fail its first requests, and with them for good.
+    // Wait for ready pods. Otherwise the first requests would fail, and the canary would be rolled back permanently.
     let missing = auto
         .services()
         .find(|service| !is_ready(state, &ingress.key().namespace, service));
@@ -162,7 +161,7 @@ fn begin(state: &State, ingress: &Object, auto: &Auto) -> Option<Turn> {
     })
 }
 
-/// Whether a service has an endpoint that takes requests.
+/// Whether the Service has a ready endpoint.
 fn is_ready(state: &State, namespace: &str, service: &str) -> bool {
     let mut slices = state.list(Kind::EndpointSlice, Some(namespace));
     slices.any(|slice| slice.meta().labels.get(SERVICE_NAME) == Some(service) && has_ready(slice))
@@ -171,7 +170,7 @@ fn is_ready(state: &State, namespace: &str, service: &str) -> bool {
 fn has_ready(slice: &Object) -> bool {
     let value = slice.to_value();
     let endpoints = value.get("endpoints").and_then(|all| all.as_array());
-    // What is not said is true, as Kubernetes has it.
+    // A missing `ready` condition means ready, as in Kubernetes.
     endpoints.into_iter().flatten().any(|endpoint| {
         let ready = endpoint.pointer("/conditions/ready");
         ready.and_then(serde_json::Value::as_bool).unwrap_or(true)
@@ -189,7 +188,7 @@ fn go_on(auto: &Auto, memory: &Memory) -> Option<Turn> {
     let (reason, severity, message, change) = match judge(&auto.settings, &seen) {
         Verdict::Wait(Pending::Young | Pending::Paused) => return None,
         Verdict::Wait(pending @ (Pending::FewRequests | Pending::Unclear(_))) => {
-            // A step that takes a little longer than asked for is nothing to tell of.
+            // Report the wait only once the step has lasted twice its interval.
             if memory.age < auto.settings.interval * 2 {
                 return None;
             }
@@ -210,7 +209,7 @@ fn go_on(auto: &Auto, memory: &Memory) -> Option<Turn> {
         Verdict::RollBack(fault) => (
             "CanaryRolledBack",
             Severity::Warning,
-            format!("{service} gets no requests any more: {fault}"),
+            format!("{service} no longer receives requests: {fault}"),
             (0, Phase::RolledBack, fault.to_string()),
         ),
     };

@@ -1,9 +1,9 @@
-//! Certificates that Ingresses ask for by an annotation: which ones are lacking or have to be renewed, and the
-//! Secrets that they go into. Who gets them from an authority is `control-plane/src/acme.rs`.
+//! Finds the TLS certificates that Ingresses request by annotation and that are missing or due for renewal, and builds
+//! the Secrets that store them. Never contacts the ACME server: the control plane's ACME client does that.
 
 #![expect(
     clippy::indexing_slicing,
-    reason = "of JSON: a field that is missing reads as null, and is made when it is written"
+    reason = "indexing JSON does not panic here: a missing field reads as null and is created on write"
 )]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,21 +18,21 @@ use crate::ingress_class;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// On a Secret: the hosts that its certificate was ordered for. A Secret without it is somebody else's.
+/// Secret annotation: the hosts that the certificate was ordered for. A Secret without it is not managed by Skiff.
 const HOSTS: &str = "gateway.skiff.io/acme-hosts";
 
-/// On a Secret: when its certificate has to be renewed.
+/// Secret annotation: when the certificate is due for renewal.
 const RENEW_AT: &str = "gateway.skiff.io/acme-renew-at";
 
-/// On a Secret: the directory URL of the authority that issued its certificate.
+/// Secret annotation: the directory URL of the ACME server that issued the certificate.
 const DIRECTORY: &str = "gateway.skiff.io/acme-directory";
 
-/// The certificates that Skiff's Ingresses ask for.
+/// The certificates requested by the Ingresses that Skiff serves.
 #[derive(Clone, Debug, Default)]
 pub struct Certificates {
-    /// Those that are missing or due.
+    /// Certificates that are missing or due for renewal.
     pub lacking: Vec<Lacking>,
-    /// All others.
+    /// Certificates that are up to date.
     pub current: Vec<Stored>,
 }
 
@@ -41,16 +41,16 @@ pub struct Certificates {
 pub struct Stored {
     /// The Secret.
     pub secret: Object,
-    /// Its `tls.crt`: PEM in base64.
+    /// The Secret's `tls.crt`: base64-encoded PEM.
     pub chain: String,
-    /// The authority that issued it. Older versions did not record one.
+    /// The directory URL of the issuing ACME server. Older versions of Skiff did not record it.
     pub directory: Option<String>,
     hosts: String,
     renew_at: Option<Millis>,
 }
 
 impl Stored {
-    /// `None` if the Secret is somebody else's.
+    /// Parses a Secret; `None` if it is not managed by Skiff.
     fn read(secret: &Object) -> Option<Self> {
         let value = secret.to_value();
         let annotation = |name: &str| value["metadata"]["annotations"][name].as_str();
@@ -63,18 +63,18 @@ impl Stored {
         })
     }
 
-    /// Whether it is known to come from another authority.
+    /// Whether the certificate is known to come from an ACME server other than `directory`.
     fn is_not_from(&self, directory: &str) -> bool {
         self.directory.as_ref().is_some_and(|own| own != directory)
     }
 
-    /// The write that records its authority; `None` if that changes nothing.
+    /// The write that records the issuing ACME server; `None` if it is already recorded.
     #[must_use]
     pub fn with_directory(&self, directory: &str) -> Option<Write> {
         self.annotated(DIRECTORY, directory)
     }
 
-    /// The write that moves its renewal; `None` if that changes nothing.
+    /// The write that sets the renewal time; `None` if it is unchanged.
     #[must_use]
     pub fn with_renewal(&self, at: Millis) -> Option<Write> {
         self.annotated(RENEW_AT, &at.rfc3339())
@@ -87,23 +87,24 @@ impl Stored {
     }
 }
 
-/// A certificate that is to be ordered.
+/// A certificate that needs to be ordered.
 #[derive(Clone, Debug)]
 pub struct Lacking {
-    /// The Ingress that asks for it.
+    /// The Ingress that requests the certificate.
     pub ingress: Object,
-    /// Where it goes.
+    /// The Secret that will store the certificate.
     pub secret: Key,
-    /// Whom it is for.
+    /// The hosts that the certificate must cover.
     pub hosts: BTreeSet<String>,
-    /// Why no authority can be asked for it.
+    /// Why the certificate cannot be ordered, if that is the case.
     pub refused: Option<String>,
-    /// The one that stays in use meanwhile.
+    /// The existing certificate, which stays in use until the new one is issued.
     pub stored: Option<Stored>,
 }
 
 impl Lacking {
-    /// The certificate that an order from this authority replaces: one of its own, for one of the same hosts.
+    /// The existing certificate that an order from `directory` replaces. It must share a host with the order and must
+    /// not come from another ACME server.
     #[must_use]
     pub fn replaced(&self, directory: &str) -> Option<&Stored> {
         let stored = self.stored.as_ref()?;
@@ -113,20 +114,21 @@ impl Lacking {
     }
 }
 
-/// A certificate with its key, as an authority has given it.
+/// A certificate issued by an ACME server, with its private key.
 #[derive(Clone, Debug)]
 pub struct Issued {
-    /// The certificate and those above it, as PEM in base64.
+    /// The certificate chain, as base64-encoded PEM.
     pub chain: String,
-    /// Its key, as PEM in base64.
+    /// The private key, as base64-encoded PEM.
     pub key: String,
-    /// The directory URL of the authority.
+    /// The directory URL of the ACME server.
     pub directory: String,
-    /// When the next one has to be ordered.
+    /// When the certificate is due for renewal.
     pub renew_at: Millis,
 }
 
-/// Sorts the certificates into lacking and current ones. One from another authority than `directory` is lacking.
+/// Divides the requested certificates into those to order and those that are up to date. A certificate from an ACME
+/// server other than `directory` is ordered again.
 #[must_use]
 pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Certificates {
     let asking: Vec<&Object> = state
@@ -138,7 +140,8 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
     }
     let listed = ingress_class::list(state);
     let classes = ingress_class::read(&listed);
-    // The first Ingress that names a Secret says what is in it, or two would order in turns.
+    // The first Ingress that names a Secret determines its hosts. Otherwise two Ingresses would keep replacing each
+    // other's certificate.
     let (mut named, mut found) = (BTreeMap::new(), Certificates::default());
     for ingress in asking {
         let value = ingress.to_value();
@@ -170,7 +173,10 @@ pub fn certificates(state: &State, directory: Option<&str>, now: Millis) -> Cert
                     ingress: ingress.clone(),
                     secret,
                     hosts,
-                    refused: Some(format!("it is for {}; name another Secret", words(first))),
+                    refused: Some(format!(
+                        "the Secret is already used for {}; choose another secretName",
+                        words(first)
+                    )),
                     stored: None,
                 }),
                 Some(_) | None => {}
@@ -203,7 +209,7 @@ fn lacking(
     stored: Option<Stored>,
 ) -> Lacking {
     let refused = if stored.is_none() && state.get(&secret).is_some() {
-        Some("the Secret is there already, and Skiff has not made it".to_owned())
+        Some("the Secret already exists and was not created by Skiff".to_owned())
     } else {
         refusal(state, ingress, &hosts)
     };
@@ -216,13 +222,15 @@ fn lacking(
     }
 }
 
-/// Why nobody can be asked for a certificate for these hosts.
+/// Why a certificate for these hosts cannot be ordered, if that is the case.
 fn refusal(state: &State, ingress: &Object, hosts: &BTreeSet<String>) -> Option<String> {
     if hosts.is_empty() {
         return Some("the tls entry names no hosts".to_owned());
     }
     if let Some(host) = hosts.iter().find(|host| host.starts_with("*.")) {
-        return Some(format!("{host} would need DNS-01, which Skiff does not do"));
+        return Some(format!(
+            "{host} needs a DNS-01 challenge, which Skiff does not support"
+        ));
     }
     let age = |ingress: &Object| (ingress.meta().created, ingress.key().clone());
     let (namespace, own) = (&ingress.key().namespace, age(ingress));
@@ -248,8 +256,8 @@ fn words(hosts: &BTreeSet<String>) -> String {
     hosts.join(",")
 }
 
-/// The Secret with a certificate that was lacking; nothing if somebody has changed it meanwhile into one of
-/// his own.
+/// The write that stores an issued certificate in its Secret; `None` if the Secret exists and is no longer managed by
+/// Skiff.
 #[must_use]
 pub fn certificate(
     state: &State,
@@ -337,7 +345,10 @@ mod tests {
             "web=c.example",
             "other hosts, another certificate"
         );
-        assert!(said(&world)[1].ends_with("it is for c.example; name another Secret"));
+        assert!(
+            said(&world)[1]
+                .ends_with("the Secret is already used for c.example; choose another secretName")
+        );
     }
 
     #[test]
@@ -378,11 +389,11 @@ mod tests {
         let cases = [
             (
                 json!([{"hosts": ["a.example"], "secretName": "own"}]),
-                "own=a.example: the Secret is there",
+                "own=a.example: the Secret already exists",
             ),
             (
                 json!([{"hosts": ["*.a.example"], "secretName": "s"}]),
-                "s=*.a.example: *.a.example would need DNS-01",
+                "s=*.a.example: *.a.example needs a DNS-01 challenge",
             ),
             (
                 json!([{"secretName": "s"}]),

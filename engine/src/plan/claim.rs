@@ -1,5 +1,5 @@
-//! Which objects a controller's owner manages: those that it controls and still selects.
-//! Orphans that it selects are adopted, those that it no longer selects are released.
+//! Adopts and releases dependents by selector. An owner manages the objects that it controls and still selects. It
+//! adopts matching orphans and releases objects that no longer match.
 
 use skiff_api::{Kind, LabelSelector, Object};
 
@@ -7,9 +7,9 @@ use super::Plan;
 use crate::draft::Draft;
 use crate::state::State;
 
-/// The objects that `owner` manages, in the order of keys; adoptions and releases go to `plan`.
+/// Returns the objects that `owner` manages, in key order, and adds the writes for adoptions and releases.
 ///
-/// What is being adopted or released is not among them: the change wakes the plan again.
+/// Objects being adopted or released are not returned. Those writes trigger another pass.
 pub(super) fn claim<'a>(
     state: &'a State,
     owner: &'a Object,

@@ -1,25 +1,25 @@
-//! Entries of `status.conditions`: finding and setting them as Kubernetes does.
+//! Finds, sets and removes entries of `status.conditions` by Kubernetes' conventions.
 
 use serde_json::{Value, json};
 use skiff_api::Millis;
 
-/// The condition of a set, and of its Deployment, whose pods cannot be made.
+/// The condition type set on a ReplicaSet, and on its Deployment, when pods cannot be created.
 pub(crate) const REPLICA_FAILURE: &str = "ReplicaFailure";
 
-/// What a condition says.
+/// The contents of a condition, without timestamps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Condition<'a> {
-    /// Its `type`.
+    /// The condition's `type`.
     pub(crate) kind: &'a str,
     /// `True`, `False` or `Unknown`.
     pub(crate) status: &'a str,
-    /// One word in camel case.
+    /// A machine-readable reason in CamelCase.
     pub(crate) reason: &'a str,
-    /// A sentence.
+    /// A human-readable message.
     pub(crate) message: &'a str,
 }
 
-/// A condition of an object's status.
+/// Finds the condition of type `kind` in an object's status.
 pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
     let conditions = status["conditions"].as_array()?;
     conditions
@@ -27,8 +27,8 @@ pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
         .find(|condition| condition["type"] == kind)
 }
 
-/// Sets a condition. `lastTransitionTime` moves only if the status word changes; fields that are
-/// not named here stay.
+/// Sets a condition. `lastTransitionTime` is updated only if the condition's `status` changes. Other existing fields
+/// are kept.
 pub(crate) fn set(status: &mut Value, condition: &Condition<'_>, now: Millis) {
     let old = find(status, condition.kind);
     let same = old.is_some_and(|old| old["status"] == condition.status);
@@ -55,7 +55,7 @@ pub(crate) fn set(status: &mut Value, condition: &Condition<'_>, now: Millis) {
     }
 }
 
-/// A condition of an object's status, to be changed.
+/// Like [`find`], but returns a mutable reference.
 pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut Value> {
     let conditions = status.get_mut("conditions")?.as_array_mut()?;
     conditions
@@ -63,7 +63,7 @@ pub(crate) fn find_mut<'a>(status: &'a mut Value, kind: &str) -> Option<&'a mut 
         .find(|condition| condition["type"] == kind)
 }
 
-/// Takes a condition away.
+/// Removes the condition of type `kind`.
 pub(crate) fn remove(status: &mut Value, kind: &str) {
     if let Some(conditions) = status.get_mut("conditions").and_then(Value::as_array_mut) {
         conditions.retain(|condition| condition["type"] != kind);
@@ -75,7 +75,7 @@ pub(crate) fn remove(status: &mut Value, kind: &str) {
     }
 }
 
-/// A time in a condition.
+/// Parses a timestamp field of a condition.
 pub(crate) fn time(condition: &Value, field: &str) -> Option<Millis> {
     Millis::parse(condition[field].as_str()?)
 }

@@ -1,5 +1,5 @@
-//! Starts the Jobs of a CronJob, and removes old ones. Of all times that were missed, the last one is run.
-//! A Job and its time in `status.lastScheduleTime` are one group of writes, so no time runs twice.
+//! The CronJob controller: starts Jobs on schedule and deletes old ones. If several runs were missed, only the latest
+//! is started. The Job and `status.lastScheduleTime` are written atomically, so no run starts twice.
 
 #[cfg(test)]
 mod tests;
@@ -16,7 +16,7 @@ use crate::cron::{Schedule, zone};
 use crate::event::{self, Note, Severity};
 use crate::{Draft, Stamper, State, Write, kinds};
 
-/// The annotation of a Job with the time that it was started for.
+/// The Job annotation that holds its scheduled time.
 const SCHEDULED: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -30,7 +30,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     plan,
 };
 
-/// A CronJob in the middle of a pass.
+/// The working state of one pass over a CronJob.
 struct Timer<'a> {
     state: &'a State,
     owner: &'a Object,
@@ -68,7 +68,8 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
 }
 
 impl<'a> Timer<'a> {
-    /// Reports on the Jobs, and deletes those beyond the history limits. Returns those that have not ended.
+    /// Updates the status from the Jobs, and deletes Jobs beyond the history limits. Returns the unfinished scheduled
+    /// Jobs.
     fn review(&mut self) -> Vec<&'a Object> {
         let mut jobs: Vec<&Object> = dependents(self.state, self.owner, Kind::Job).collect();
         jobs.sort_by_key(|job| job.meta().created);
@@ -81,7 +82,7 @@ impl<'a> Timer<'a> {
         for job in jobs.into_iter().rev() {
             let value = job.to_value();
             let Some(end) = job::end(&value) else {
-                // A Job that was started by hand is neither waited for nor replaced.
+                // A manually started Job does not count as active, so `concurrencyPolicy` ignores it.
                 active.extend(Some(job).filter(|_| !annotation(&value, SCHEDULED).is_empty()));
                 continue;
             };
@@ -111,7 +112,7 @@ impl<'a> Timer<'a> {
         active
     }
 
-    /// The time for which a Job should start now.
+    /// The scheduled time of the run that should start now, if any.
     fn due(&mut self) -> Option<Millis> {
         let spec = Some(&self.draft.value["spec"]).filter(|spec| !flag(spec, "/suspend"))?;
         let schedule =
@@ -131,7 +132,7 @@ impl<'a> Timer<'a> {
         Some(at)
     }
 
-    /// The writes that start the Job of a time, as `concurrencyPolicy` allows.
+    /// The writes that start the Job scheduled for `at`, subject to `concurrencyPolicy`.
     fn start(&mut self, at: Millis, active: &[&Object]) -> Vec<Write> {
         let Key {
             namespace, name, ..
@@ -155,7 +156,7 @@ impl<'a> Timer<'a> {
                 at,
                 Severity::Warning,
                 "FailedCreate",
-                &format!("Job {name} exists already"),
+                &format!("Job {name} already exists"),
             );
             return Vec::new();
         }
@@ -195,7 +196,7 @@ impl<'a> Timer<'a> {
         Millis::parse(text(&self.draft.value, pointer))
     }
 
-    /// Records an event, unless the same was said since a time.
+    /// Records an Event, unless an identical one was recorded at or after `since`.
     fn say_once(&mut self, since: Millis, severity: Severity, reason: &str, message: &str) {
         let note = Note {
             about: self.owner,

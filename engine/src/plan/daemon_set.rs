@@ -1,5 +1,5 @@
-//! Decides which pods a DaemonSet has: one on each node that its template admits. A pod names its node in
-//! an affinity, and the scheduler binds it when there is room.
+//! The DaemonSet controller: keeps one pod on each node that the template allows. Each pod is pinned to its node by
+//! node affinity, and the scheduler binds it once the node has capacity.
 
 #[cfg(test)]
 mod tests;
@@ -18,7 +18,7 @@ use crate::share::{Round, scaled};
 use crate::{Change, State};
 
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-/// The taints below `node.kubernetes.io/` that every daemon tolerates, as in Kubernetes.
+/// The `node.kubernetes.io/` taints that every DaemonSet pod tolerates, as in Kubernetes.
 const TOLERATED: [(&str, &str); 6] = [
     ("not-ready", "NoExecute"),
     ("unreachable", "NoExecute"),
@@ -47,14 +47,14 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     keys
 }
 
-/// A node that should have a daemon, and the pods that it has.
+/// A node that should run a pod of the DaemonSet, with the DaemonSet's pods on it.
 struct Post<'a> {
     node: &'a str,
-    /// The oldest of the latest revision.
+    /// The oldest active pod of the latest revision.
     new: Option<&'a Object>,
-    /// The oldest of any other.
+    /// The oldest active pod of any other revision.
     old: Option<&'a Object>,
-    /// Those that have ended, are being deleted, or are too many.
+    /// Pods that have terminated, are being deleted, or are duplicates.
     spare: Vec<&'a Object>,
 }
 
@@ -131,7 +131,7 @@ fn tolerate(spec: &mut Value) {
     spec["tolerations"] = all.into();
 }
 
-/// The node that a daemon is on, or is meant for.
+/// The node that a DaemonSet pod is bound to, or else the node that its affinity targets.
 fn node_of(pod: &Object) -> String {
     if let Some(node) = pod.pod().and_then(|view| view.node.as_deref()) {
         return node.to_owned();
@@ -142,7 +142,7 @@ fn node_of(pod: &Object) -> String {
     text(&pod.to_value(), &pointer).to_owned()
 }
 
-/// Deletes the pods whose time has come. Returns the nodes that get a new one.
+/// Advances the rollout: deletes surplus and outdated pods, and returns the nodes that need a new pod.
 fn roll<'a>(set: &mut Workload<'_>, posts: &[Post<'a>]) -> Vec<&'a str> {
     let strategy = &set.spec["updateStrategy"];
     let nodes = i64::try_from(posts.len()).unwrap_or(i64::MAX);

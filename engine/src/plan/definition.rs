@@ -1,4 +1,5 @@
-//! Removes what a CustomResourceDefinition has defined when that is deleted: the definition goes last.
+//! The CustomResourceDefinition finalizer: when a definition is deleted, deletes its custom resources first and the
+//! definition last.
 
 use skiff_api::{Key, Kind};
 
@@ -13,7 +14,7 @@ use crate::kinds::CLEANUP;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Objects deleted by one command; the next pass does the rest.
+/// The maximum number of objects deleted by one command. The next pass continues.
 const BURST: usize = 500;
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -56,7 +57,8 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         plan.again_if_written(stamper.at());
         return plan;
     }
-    // Without the definition, the collector cannot tell that an owner of its kind is gone.
+    // Collect dependents now: once the definition is gone, the garbage collector cannot tell that an owner of this
+    // kind was deleted.
     if let Some(kind) = kind {
         plan = garbage::dependents_of(state, kind, stamper);
     }

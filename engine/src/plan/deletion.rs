@@ -1,6 +1,5 @@
-//! How a plan deletes an object: as a user would, by the rules of `admit::delete`.
-//!
-//! So a pod that may be running goes gracefully, and finalizers are respected.
+//! Deletion helpers for controllers. They follow the same rules as a user's request (`admit::delete`), so running pods
+//! terminate gracefully and finalizers are respected.
 
 use skiff_api::{Millis, Object};
 
@@ -12,19 +11,19 @@ use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Who deletes, in the words of the audit.
+/// The user name under which controllers delete objects.
 const USER: &str = "system:serviceaccount:kube-system:controller";
 
-/// How soon an object has to go.
+/// The grace period to use for a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Haste {
-    /// With its own grace.
+    /// The object's own grace period.
     Graceful,
-    /// At once: nobody is left who would stop it.
+    /// No grace period, because no agent is left to stop the pod.
     AtOnce,
 }
 
-/// The write that deletes an object; `None` if its deletion is under way, or not allowed.
+/// The write that deletes an object; `None` if it is already being deleted or deletion is not allowed.
 pub(crate) fn delete(
     state: &State,
     object: &Object,
@@ -55,8 +54,8 @@ pub(crate) fn delete(
     }
 }
 
-/// Adds the condition `DisruptionTarget` to a deletion that leaves the pod in the state. A Job's failure
-/// policy tells by it that the pod is not to blame.
+/// Adds the `DisruptionTarget` condition to a pod's graceful deletion. A Job's failure policy uses it to tell
+/// disruptions from failures of the pod itself.
 pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Millis) -> Write {
     let Write::Put { expect, object } = deletion else {
         return deletion;
@@ -75,12 +74,12 @@ pub(crate) fn disrupted(deletion: Write, reason: &str, message: &str, now: Milli
     }
 }
 
-/// The write that deletes a pod with its own grace.
+/// The write that deletes a pod with its own grace period.
 pub(crate) fn delete_pod(state: &State, pod: &Object, stamper: &mut Stamper) -> Option<Write> {
     delete(state, pod, Haste::Graceful, None, stamper)
 }
 
-/// Takes a finalizer off an object, which goes if it was the last.
+/// Removes a finalizer, and removes the object if that completes its deletion.
 pub(crate) fn let_go(object: &Object, finalizer: &str) -> Write {
     let mut draft = Draft::of(object);
     draft.retain("finalizers", |entry| entry != finalizer);

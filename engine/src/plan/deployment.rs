@@ -1,8 +1,7 @@
-//! Decides which ReplicaSets a Deployment has and how large each is (step 9 of the walk).
+//! The Deployment controller: decides which ReplicaSets a Deployment has and how many replicas each gets.
 //!
-//! Owns those sets' size, their revision and the Deployment's status; never makes a pod.
-//! The rules, numbers and words are Kubernetes'; one pass does what is several passes there,
-//! so that a second pass over what was applied does nothing.
+//! Owns the ReplicaSets' size and revision, and the Deployment's status. Never creates pods. Rules, limits and messages
+//! follow Kubernetes, but one pass does the work of several passes there, so a second pass writes nothing.
 
 mod blocked;
 mod bounds;
@@ -46,8 +45,8 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-/// A pod matters to its Deployment directly when it may block a rollout, or is gone for good:
-/// all else shows in the status of its ReplicaSet.
+/// The Deployment to reconcile after a pod change. Only pods that are unready (and may block a rollout) or removed
+/// matter; other changes show up in the ReplicaSet's status.
 fn of_pod(state: &State, change: &Change) -> Vec<Key> {
     let ready = |pod: &Object| pod.pod().is_some_and(|view| view.ready);
     if change.now.as_ref().is_some_and(ready) {

@@ -1,4 +1,5 @@
-//! Reports in a PodDisruptionBudget's status how many evictions it allows. `budget.rs` decides on them.
+//! The disruption controller: reports in a PodDisruptionBudget's status how many evictions it allows. The evictions
+//! themselves are checked by the `budget` module.
 
 use serde_json::json;
 use skiff_api::{Key, Kind};
@@ -48,7 +49,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
         ("False", "InsufficientPods")
     };
     let message = &format!(
-        "{} pods are healthy, and {} must be",
+        "{} pods are healthy, and {} are required",
         budget.healthy, budget.needed
     );
     condition::set(

@@ -1,5 +1,5 @@
-//! Mirrors Endpoints that somebody wrote for a service without a selector into EndpointSlices, which
-//! is what nodes and gateways send by. Follows Kubernetes' EndpointSlice mirroring controller.
+//! Mirrors the user-written Endpoints of a Service without a selector into EndpointSlices, which nodes and gateways use
+//! for routing. Follows Kubernetes' EndpointSlice mirroring controller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,11 +15,11 @@ use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// What the label of a mirrored slice says; Kubernetes' word, which other tools know.
+/// The `managed-by` label value of a mirrored slice. Same as in Kubernetes, because other tools recognize it.
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
-/// The label of Endpoints that are not to be mirrored.
+/// The label that excludes an Endpoints object from mirroring.
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// The annotation of Endpoints that are a lock, not addresses.
+/// The annotation of Endpoints that are used as a leader election lock.
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -42,7 +42,7 @@ fn wakes(_state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-/// The Endpoints that a slice mirrors.
+/// The key of the Endpoints that a slice mirrors.
 fn mirrored(slice: &Object) -> Option<Key> {
     let labels = &slice.meta().labels;
     let ours = labels.get(MANAGED_BY) == Some(MANAGER);
@@ -53,7 +53,7 @@ fn mirrored(slice: &Object) -> Option<Key> {
 fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     let Some(endpoints) = state.get(key) else {
-        // Its slices go with it.
+        // The garbage collector deletes the slices of deleted Endpoints.
         return plan;
     };
     let mut old = slices(state, endpoints);
@@ -90,7 +90,7 @@ fn is_to_be_mirrored(state: &State, endpoints: &Object) -> bool {
     unselected && endpoints.meta().labels.get(SKIP) != Some("true") && !is_lock()
 }
 
-/// The slices that mirror these Endpoints, by name.
+/// The slices that mirror these Endpoints, sorted by name.
 fn slices<'a>(state: &'a State, endpoints: &Object) -> Vec<&'a Object> {
     let all = state.list(Kind::EndpointSlice, Some(&endpoints.key().namespace));
     let owner = &endpoints.meta().uid;
@@ -98,14 +98,14 @@ fn slices<'a>(state: &'a State, endpoints: &Object) -> Vec<&'a Object> {
     all.filter(is_owner).collect()
 }
 
-/// What one slice is to hold.
+/// The desired contents of one slice.
 struct Content {
     family: &'static str,
     ports: Vec<Port>,
     endpoints: Vec<Value>,
 }
 
-/// Subsets with the same ports are one; a slice holds addresses of one family.
+/// Groups the addresses into slices by address family and ports. Subsets with the same ports are merged.
 fn contents(endpoints: &Value) -> Vec<Content> {
     let mut groups: BTreeMap<(&str, Vec<Port>), Vec<Value>> = BTreeMap::new();
     for subset in endpoints["subsets"].as_array().into_iter().flatten() {
@@ -151,8 +151,8 @@ fn endpoint(address: &Value, ready: bool) -> Value {
     endpoint
 }
 
-/// Takes the slice that changes least by holding this: of its family, with the same ports rather than
-/// others, and with the most of its addresses.
+/// Removes and returns the existing slice that best fits `content`. It must have the same address family. Equal ports
+/// are preferred, then the most addresses in common.
 fn take_fitting<'a>(slices: &mut Vec<&'a Object>, content: &Content) -> Option<&'a Object> {
     let wanted: BTreeSet<&str> = content.endpoints.iter().filter_map(ip).collect();
     let fitness = |value: &Value| {

@@ -1,8 +1,7 @@
-//! Keeps the EndpointSlices of services: which addresses serve them, and how well.
+//! The EndpointSlice controller: lists the addresses and readiness of the pods behind each Service with a selector.
 //!
-//! A pod that is on its way out stays an endpoint, marked so, until it is gone: everybody who sends
-//! to it can see it leave. A slice is emptied but never removed while its service lives, so that
-//! what it said last has a revision. Services without a selector are somebody else's.
+//! A terminating pod stays listed, marked as terminating, until it is removed, so that nodes and gateways can drain it.
+//! A slice may be emptied but is never deleted while its Service exists, so that its last change always has a revision.
 
 mod members;
 mod place;
@@ -23,16 +22,16 @@ use crate::draft::Draft;
 use crate::stamp::{Stamper, digest, letters};
 use crate::state::State;
 
-/// The label that names a slice's service.
+/// The label that names a slice's Service.
 pub(super) const SERVICE_NAME: &str = "kubernetes.io/service-name";
-/// The label that says whose a slice is.
+/// The label that names the controller that manages a slice.
 pub(super) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
-/// What it says of ours; Kubernetes' word, which other tools know.
+/// This controller's `managed-by` label value. Same as in Kubernetes, because other tools recognize it.
 const MANAGER: &str = "endpointslice-controller.k8s.io";
-/// The label of slices, and of Endpoints, of services without an address of their own.
+/// The label on the slices and Endpoints of headless Services.
 pub(super) const HEADLESS: &str = "service.kubernetes.io/headless";
 
-/// The longest part of a slice's name that is taken from its service.
+/// The maximum length of the Service name prefix in a slice's name.
 const NAME_PREFIX_MAX: usize = 240;
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -51,7 +50,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     keys
 }
 
-/// The services whose pods, or ways to them, may be others after a change.
+/// The Services whose endpoints or ports may be affected by a change.
 pub(super) fn concerned(state: &State, change: &Change) -> Vec<Key> {
     match change.key().kind {
         Kind::Service => vec![change.key().clone()],
@@ -70,7 +69,7 @@ pub(super) fn concerned(state: &State, change: &Change) -> Vec<Key> {
     }
 }
 
-/// All of a pod that an endpoint is made of.
+/// The pod fields that affect its endpoint. Changes to other fields are ignored.
 fn facts(pod: &Object) -> impl PartialEq + '_ {
     let meta = pod.meta();
     let view = pod.pod().map(|view| {
@@ -100,7 +99,7 @@ fn service_of(slice: &Object) -> Option<Key> {
 fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     let Some(service) = state.get(key) else {
-        // Its slices go with it.
+        // The garbage collector deletes the slices of a deleted Service.
         return plan;
     };
     let slices = slices(state, service);
@@ -129,8 +128,8 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// The slices of a service that are ours, by name; those that lost their owner or their labels to
-/// somebody's edit among them.
+/// The slices that this controller manages for a Service, sorted by name. Includes slices that lost either their owner
+/// reference or their labels in a manual edit.
 fn slices<'a>(state: &'a State, service: &Object) -> Vec<&'a Object> {
     let (key, uid) = (service.key(), &service.meta().uid);
     let all = state.list(Kind::EndpointSlice, Some(&key.namespace));
@@ -141,8 +140,8 @@ fn slices<'a>(state: &'a State, service: &Object) -> Vec<&'a Object> {
     ours.collect()
 }
 
-/// A name that follows from the slices' owner and what is there: a plan that runs twice on the same
-/// sight, on whatever server, makes the same slices and not twice as many.
+/// Generates an unused slice name, deterministically from the owner's uid and the existing names. Two passes over the
+/// same state, on any server, therefore cannot create duplicate slices.
 pub(super) fn name(state: &State, owner: &Object, made: &mut BTreeSet<String>) -> String {
     let key = owner.key();
     let prefix = key.name.get(..NAME_PREFIX_MAX).unwrap_or(&key.name);
@@ -162,7 +161,7 @@ pub(super) fn name(state: &State, owner: &Object, made: &mut BTreeSet<String>) -
     }
 }
 
-/// A slice with this content.
+/// Sets the labels, owner, endpoints and ports of a slice's draft.
 fn write(draft: Draft, service: &Object, value: &Value, content: &place::Content) -> Draft {
     let mut labels = value["metadata"]["labels"].clone();
     if !labels.is_object() {

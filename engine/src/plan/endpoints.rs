@@ -1,7 +1,8 @@
-//! Mirrors each service's endpoints as an Endpoints object, for clients that know nothing newer.
+//! The Endpoints controller: keeps a legacy Endpoints object for each Service, for clients that do not support
+//! EndpointSlices.
 //!
-//! Pods on their way out are left out, as Kubernetes does. The Endpoints of a service without a
-//! selector are somebody else's, but go with the service all the same.
+//! Terminating pods are omitted, as in Kubernetes. The Endpoints of a Service without a selector are not updated, but
+//! are still deleted with the Service.
 
 use serde_json::{Map, Value, json};
 use skiff_api::{Key, Kind, Object};
@@ -14,13 +15,14 @@ use crate::draft::Draft;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Addresses in one object; what is more is in the slices only. Kubernetes' bound.
+/// The maximum number of addresses in an Endpoints object, as in Kubernetes. Further addresses appear only in the
+/// slices.
 const ADDRESSES_MAX: usize = 1000;
-/// The annotation that says that there are more.
+/// The annotation that marks an Endpoints object as truncated.
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
-/// The label that says whose it is.
+/// The label that names the controller that manages an Endpoints object.
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
-/// What it says of ours.
+/// This controller's `managed-by` label value.
 const MANAGER: &str = "endpoint-controller";
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -34,7 +36,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let key = change.key();
     if key.kind == Kind::Endpoints {
         let service = Key::new(Kind::Service, &key.namespace, &key.name);
-        // Endpoints may be made before their service, and must then stay.
+        // Endpoints may be created before their Service. Do not reconcile them then, which would delete them.
         return state.get(&service).map(|_| service).into_iter().collect();
     }
     concerned(state, change)

@@ -1,4 +1,5 @@
-//! Makes the claim `POD-VOLUME` for each generic ephemeral volume. The pod owns it. Keys are pods.
+//! The ephemeral volume controller: creates the claim `POD-VOLUME`, owned by the pod, for each generic ephemeral
+//! volume. Its keys are pods.
 
 use serde_json::{Value, json};
 use skiff_api::json::items;
@@ -58,7 +59,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             {
                 continue;
             }
-            Some(_) => format!("claim {name} exists and was not made for this pod"),
+            Some(_) => format!("claim {name} already exists and is not owned by this pod"),
             None => match claim(state, pod, &name, template, stamper) {
                 Ok(claim) => {
                     plan.writes.push(Write::create(claim));
@@ -88,7 +89,8 @@ fn claim(
     template: &Value,
     stamper: &mut Stamper,
 ) -> Result<Object, Status> {
-    // Without blockOwnerDeletion: the claim waits for the pod, so the pod must not wait for the claim.
+    // Omit blockOwnerDeletion: the claim's deletion waits for the pod, so the pod's deletion must not wait for the
+    // claim.
     let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": pod.key().name,
         "uid": pod.meta().uid.as_str(), "controller": true});
     let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",

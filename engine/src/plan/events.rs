@@ -1,4 +1,4 @@
-//! Removes Events that nobody will read any more. Keys are namespaces.
+//! Deletes expired Events. The controller's keys are namespaces.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::state::State;
 
 /// How long an Event is kept after it was last seen, as in Kubernetes.
 const KEPT: Duration = Duration::from_secs(3600);
-/// The shortest time between two passes: Events may live this much longer.
+/// The minimum interval between passes. An Event may outlive its expiry by this much.
 const PAUSE: Duration = Duration::from_secs(60);
-/// Events removed by one command.
+/// The maximum number of Events deleted by one command.
 const BURST: usize = 1000;
 
-/// What the Events of a namespace may take, in bytes. Beyond that the oldest ones go before their time.
+/// The size limit for the Events of one namespace, in bytes. Beyond it, the oldest Events are deleted early.
 const BYTES_MAX: usize = 64 << 20;
 
 pub(super) const CONTROLLER: Controller = Controller {
     name: "events",
-    // Time alone makes work here, and a new Event is never the next to go.
+    // Only the passing of time creates work here: a new Event is never the next one to expire.
     wakes: |_, _| Vec::new(),
     resync: |state| all(state, Kind::Namespace),
     plan,
@@ -53,7 +53,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// Until when Events have to go that are too many for so many bytes, by the time of their creation.
+/// If the Events exceed `bytes_max`, the creation time up to which they must be deleted so that the rest fit.
 fn crowded<'a>(events: impl Iterator<Item = &'a Object>, bytes_max: usize) -> Option<Millis> {
     let mut sizes: Vec<(Millis, usize)> = events
         .map(|event| (event.meta().created, event.body().len()))
@@ -71,7 +71,7 @@ fn crowded<'a>(events: impl Iterator<Item = &'a Object>, bytes_max: usize) -> Op
     beyond.next().map(|(created, _)| created)
 }
 
-/// When an Event may go. The time of its creation spares the reading of young ones.
+/// When an Event expires. Checks the creation time first, to avoid parsing recent Events.
 fn ends(event: &Object, now: Millis) -> Millis {
     let created = event.meta().created.after(KEPT);
     if created > now {
@@ -84,7 +84,7 @@ fn ends(event: &Object, now: Millis) -> Millis {
         .as_str()
         .and_then(Millis::parse);
     let last = times.into_iter().chain([series]).flatten().max();
-    // Whoever writes an Event writes its times as well.
+    // Clients set these timestamps, so ignore one that is far in the future.
     let last = last.filter(|last| *last <= now.after(KEPT));
     last.map_or(created, |last| last.after(KEPT))
 }

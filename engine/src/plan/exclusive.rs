@@ -1,5 +1,6 @@
-//! Data that must never have a pod and its replacement as writers: claims without `ReadWriteMany`, and host paths.
-//! A pod that may still be writing such data keeps its place in its workload, even if it is lost or terminating.
+//! Exclusive data, which a pod and its replacement must never write at the same time: claims without `ReadWriteMany`,
+//! and host paths. A pod that may still be writing such data is not replaced, even if it is terminating or its node is
+//! unreachable.
 
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,7 @@ const SYSTEM_PATHS: [&str; 15] = [
 #[derive(Clone, Debug)]
 pub(super) struct Exclusive(Vec<(String, Data)>);
 
-/// Why a replacement waits.
+/// The reason why a replacement pod is not created yet.
 pub(super) struct Wait {
     pub(super) severity: Severity,
     reason: &'static str,
@@ -61,7 +62,7 @@ impl Wait {
 }
 
 impl Exclusive {
-    /// Reads a pod or a pod template.
+    /// Finds the exclusive data of a pod or pod template.
     pub(super) fn of(state: &State, namespace: &str, template: &Value) -> Self {
         let listed = template["metadata"]["annotations"][EXCLUSIVE_VOLUMES].as_str();
         let exclusive = written(&template["spec"]).filter(|(volume, data)| match listed {
@@ -76,7 +77,8 @@ impl Exclusive {
         self.0.is_empty()
     }
 
-    /// Tells the agent of a new pod which volumes are exclusive. It alone sees containers whose pod was force-deleted.
+    /// Lists the exclusive volumes in an annotation of a new pod. Its agent needs this, because only the agent sees the
+    /// containers of a force-deleted pod.
     pub(super) fn annotate(state: &State, namespace: &str, pod: &mut Draft) {
         let Self(volumes) = Self::of(state, namespace, &pod.value);
         if !volumes.is_empty() {
@@ -85,7 +87,7 @@ impl Exclusive {
         }
     }
 
-    /// The part of this data that a pod or a template writes.
+    /// The part of this exclusive data that a pod or template also writes.
     pub(super) fn shared_with(&self, template: &Value) -> impl Iterator<Item = Data> {
         let all = written(&template["spec"]).map(|(_, data)| data);
         all.filter(|data| self.0.iter().any(|(_, own)| own == data))
@@ -100,15 +102,15 @@ impl Exclusive {
         if self.is_empty() || !may_run(pod) || pod.pod()?.node.is_none() {
             return None;
         }
-        // Once a pod is evicted from an unreachable node, the same path on another node is other data. If the
-        // replacement comes to the same node, the agent starts it after the old pod has stopped.
+        // For a pod evicted from an unreachable node, ignore host paths: the same path on another node is different
+        // data. If the replacement lands on the same node, the agent starts it only after the old pod has stopped.
         let is_evicted = is_deleted(pod) && is_lost(pod);
         let value = pod.to_value();
         let mut shared = self.shared_with(&value);
         shared.find(|data| !(is_evicted && matches!(data, Data::HostPath(_))))
     }
 
-    /// The wait for the first of these pods that is lost or terminating and holds the data.
+    /// Describes the first lost or terminating pod that may still be writing the data.
     pub(super) fn wait<'a>(&self, pods: impl Iterator<Item = &'a Object>) -> Option<Wait> {
         let mut away = pods.filter(|pod| is_lost(pod) || is_deleted(pod));
         let (pod, data) = away.find_map(|pod| Some((pod, self.held_by(pod)?)))?;
@@ -117,14 +119,16 @@ impl Exclusive {
             return Some(Wait {
                 severity: Severity::Normal,
                 reason: "PodTerminating",
-                message: format!("Pod {name} is replaced after it has stopped writing to {data}"),
+                message: format!(
+                    "Pod {name} will be replaced once it has stopped writing to {data}"
+                ),
             });
         }
         let namespace = &pod.key().namespace;
         let remedy = if let Data::Claim(claim) = &data {
             format!(
-                "If the node is off for good, run `skiff volume restore {claim} -n {namespace}`, \
-                 or `skiff node remove {node}` if other nodes can reach the volume"
+                "If the node is permanently down, run `skiff volume restore {claim} -n {namespace}`, or \
+                     `skiff node remove {node}` if other nodes can reach the volume"
             )
         } else {
             format!(

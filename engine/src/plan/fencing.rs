@@ -1,7 +1,7 @@
-//! The leader's side of fencing: renews the leases of fenced pods, and removes those whose lease is over.
+//! The leader's side of fencing: renews the leases of fenced pods, and deletes pods whose lease has expired.
 //!
-//! A node counts a lease from the sending of a heartbeat, the leader from after its arrival. So the node
-//! has killed a pod before the leader removes it, and no two clocks are compared.
+//! A node measures a lease from when it sent a heartbeat, and the leader from after it received that heartbeat. So the
+//! node always kills a pod before the leader deletes it, and their clocks are never compared.
 
 #[cfg(test)]
 mod tests;
@@ -23,32 +23,32 @@ pub(super) fn is_fenced(pod: &Object) -> bool {
     pod.pod().is_some_and(|view| view.fenced)
 }
 
-/// The leases of one term of leadership. A pod that it sees for the first time counts as renewed just
-/// then, which covers whatever an earlier leader has granted.
+/// The leases granted in one leader term. A pod seen for the first time counts as just renewed, which covers any lease
+/// granted by an earlier leader.
 #[derive(Debug, Default)]
 pub struct Grantor(BTreeMap<Uid, Lease>);
 
 #[derive(Debug)]
 struct Lease {
-    /// The heartbeat that was answered last.
+    /// The send time of the last heartbeat that renewed the lease.
     answered: Option<Duration>,
     renewed: Duration,
-    /// What an agent that ended in order has added.
+    /// The restart grace period by which a cleanly stopped agent has extended the lease.
     extension: Duration,
 }
 
-/// What one pass decided.
+/// The result of one fencing pass.
 #[derive(Debug, Default)]
 pub struct Fencing {
-    /// To be sent to the nodes of these names.
+    /// The lease grants to send, by node name.
     pub grants: BTreeMap<Arc<str>, Grant>,
-    /// To be proposed in this term, before the next pass.
+    /// The writes, which must be proposed in this term and before the next pass.
     pub writes: Vec<Write>,
 }
 
 impl Grantor {
-    /// One pass. `sent` has the last heartbeat of each node, on that node's clock. The `state` must come
-    /// from a linearizable read that began after they arrived. `now` is the leader's monotonic clock.
+    /// Runs one pass. `sent` holds the send time of each node's last heartbeat, on that node's clock. `state` must come
+    /// from a linearizable read that began after those heartbeats arrived. `now` is the leader's monotonic clock.
     pub fn plan(
         &mut self,
         state: &State,
@@ -62,7 +62,8 @@ impl Grantor {
                 continue;
             };
             let (uid, extension) = (&pod.meta().uid, node.back_within.unwrap_or_default());
-            // The agent that takes an extension back has one more lease to cut it short in.
+            // If the extension was reduced, restart the lease. The agent then has one more lease period to shorten its
+            // own deadline.
             let known = before
                 .remove(uid)
                 .filter(|lease| lease.extension <= extension);
@@ -109,7 +110,7 @@ fn has_ready_node(state: &State) -> bool {
         .any(|node| node.ready)
 }
 
-/// Whether a node's agent has said for so long that it is not ready that its pods are better elsewhere.
+/// Whether a node has reported not ready for so long that its pods should move to another node.
 fn is_broken(node: &NodeView, now: Millis) -> bool {
     let mut since = node
         .taints
@@ -122,7 +123,7 @@ fn is_broken(node: &NodeView, now: Millis) -> bool {
 fn remove(state: &State, pod: &Object, node: &str, stamper: &mut Stamper) -> Option<Write> {
     let (reason, message) = (
         "Fenced",
-        &format!("Its lease is over, so node {node} does not run it any more"),
+        &format!("The pod's fencing lease has expired, so node {node} no longer runs it"),
     );
     let write = deletion::delete(state, pod, Haste::AtOnce, None, stamper)?;
     let note = Note {

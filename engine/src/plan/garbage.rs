@@ -1,8 +1,9 @@
-//! Removes what depends on owners that are gone, and lets go the owners that wait for that.
+//! The garbage collector: deletes objects whose owners are gone, and removes the finalizers of owners that wait for
+//! their dependents. Its keys are objects of any kind.
 //!
-//! Background: an owner goes, and whatever has no other owner follows. Foreground: an owner stays,
-//! marked, until the dependents that block it are gone. Orphan: it stays until its dependents no
-//! longer name it. Keys are objects of any kind.
+//! - Background: the owner is removed first, and dependents without another owner follow.
+//! - Foreground: the owner stays, marked as deleted, until its blocking dependents are gone.
+//! - Orphan: the owner stays until its dependents no longer refer to it.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,7 @@ use crate::state::State;
 const FOREGROUND: &str = "foregroundDeletion";
 const ORPHAN: &str = "orphan";
 
-/// Dependents deleted or released by one command; the next pass does the rest.
+/// The maximum number of dependents deleted or released by one command. The next pass continues.
 const BURST: usize = 500;
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -88,7 +89,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// Collects what depends on objects of a kind that are gone.
+/// Garbage-collects the dependents of deleted owners of `kind`.
 pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     for object in state
@@ -107,7 +108,7 @@ pub(super) fn dependents_of(state: &State, kind: Kind, stamper: &mut Stamper) ->
     plan
 }
 
-/// For what an object that is being deleted waits, as its finalizers say.
+/// The propagation policy that an object being deleted is waiting for, according to its finalizers.
 fn waits(object: &Object) -> Option<Propagation> {
     object.meta().deletion?;
     object
@@ -121,14 +122,14 @@ fn waits(object: &Object) -> Option<Propagation> {
         })
 }
 
-/// How an owner stands to a dependent.
+/// The state of an owner, as it affects a dependent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// It is there, or of a kind that nobody here can judge.
+    /// The owner exists, or its existence cannot be checked.
     Solid,
-    /// It is going, and its dependents go first.
+    /// The owner is being deleted in the foreground and waits for its dependents.
     Waiting,
-    /// It is not there.
+    /// The owner no longer exists.
     Gone,
 }
 
@@ -149,7 +150,7 @@ fn standing(state: &State, object: &Object, owner: &Owner) -> Standing {
     }
 }
 
-/// Deletes an object whose owners are all gone; otherwise forgets those that are.
+/// Deletes an object whose owners are all gone. If a live owner remains, only removes the dangling owner references.
 fn collect(state: &State, object: &Object, stamper: &mut Stamper, plan: &mut Plan) {
     let owners = &object.meta().owners;
     let count = |wanted| {
@@ -181,7 +182,7 @@ fn collect(state: &State, object: &Object, stamper: &mut Stamper, plan: &mut Pla
     }
 }
 
-/// Takes the owner's name off its dependents, and then its finalizer.
+/// Removes the owner's references from its dependents, and then removes its `orphan` finalizer.
 fn orphan(state: &State, owner: &Object, stamper: &Stamper, plan: &mut Plan) {
     let uid = &owner.meta().uid;
     for dependent in state.owned_by(uid).take(BURST) {
@@ -193,10 +194,10 @@ fn orphan(state: &State, owner: &Object, stamper: &Stamper, plan: &mut Plan) {
     }
 }
 
-/// Deletes the dependents, and takes the owner's finalizer once none is left that blocks it.
+/// Deletes the owner's dependents, and removes its finalizer once no blocking dependent remains.
 fn foreground(state: &State, owner: &Object, stamper: &mut Stamper, plan: &mut Plan) {
     let uid = &owner.meta().uid;
-    // An object of another namespace cannot have this owner, whatever uid it names.
+    // Ignore objects in other namespaces: they cannot have this owner, even if they name its uid.
     let namespace = &owner.key().namespace;
     let is_near = |one: &&Object| namespace.is_empty() || one.key().namespace == *namespace;
     let dependents: Vec<&Object> = state.owned_by(uid).filter(is_near).collect();
@@ -238,8 +239,8 @@ fn blocks(dependent: &Object, owner: &Uid) -> bool {
     owners.any(|entry| entry.uid == *owner && entry.blocks)
 }
 
-/// Whether an object goes only after the owner of this uid. In a circle of owners each waits for the
-/// next one, and none would ever go.
+/// Whether the deletion of `object` transitively waits for `owner`. Detects ownership cycles, in which the deletions
+/// would otherwise deadlock.
 fn waits_for(state: &State, object: &Object, owner: &Uid) -> bool {
     let mut seen = BTreeSet::new();
     let mut ahead = vec![object];

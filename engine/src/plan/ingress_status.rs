@@ -1,8 +1,8 @@
-//! Says in the status of Ingresses where clients reach the gateways that serve them, and takes that
-//! back from an Ingress that Skiff serves no more.
+//! Publishes the gateways' addresses in the status of the Ingresses that Skiff serves, and removes them from Ingresses
+//! that it no longer serves.
 //!
-//! Skiff's entries name their ports, which those of other controllers do not: so an old entry of ours
-//! can be told from the status that another controller has written.
+//! Skiff's entries list their ports and those of other controllers do not. This distinguishes a stale Skiff entry from
+//! a status that another controller wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,16 +18,15 @@ use crate::ingress_class;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Where clients reach gateways: addresses or names, each with its ports.
+/// The addresses or host names at which clients reach gateways, each with its ports.
 pub type Reached = BTreeMap<String, BTreeSet<u16>>;
 
-/// Why an Ingress of Skiff's has no address. A gateway that is not approved does not report.
-const NO_GATEWAY: &str = "No gateway reports for this Ingress. Start an agent with --gateway, and approve it: \
-    `skiff label node NAME node-restriction.kubernetes.io/gateway=true`. `skiff gateway status` lists the gateways.";
+/// The Event message for an Ingress without an address. It mentions approval because unapproved gateways do not report.
+const NO_GATEWAY: &str = "No gateway is available for this Ingress. Start an agent with --gateway, and approve it: `skiff label \
+     node NAME node-restriction.kubernetes.io/gateway=true`. `skiff gateway status` lists the gateways.";
 
-/// The writes that are lacking so that each of Skiff's Ingresses names these addresses, and no other
-/// Ingress does. An Ingress that loses its addresses to a class, has no class that exists,
-/// or has no gateway, gets an Event that says so.
+/// The writes that publish these addresses on every Ingress that Skiff serves, and remove them from all others. Records
+/// an Event on an Ingress that moved to another class, has no existing class, or has no gateway.
 #[must_use]
 pub fn ingress_statuses(state: &State, reached: &Reached, stamper: &mut Stamper) -> Vec<Write> {
     let here: Vec<Value> = reached.iter().map(entry).collect();

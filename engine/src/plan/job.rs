@@ -1,7 +1,7 @@
-//! Decides which pods a Job runs, and when it has ended.
+//! The Job controller: decides which pods a Job runs, and when the Job has finished.
 //!
-//! A pod carries a finalizer until it is counted. The count and the finalizer's removal are one group of
-//! writes, so each pod counts once. Keys are Jobs, and pods whose finalizer no Job will remove.
+//! A pod keeps a tracking finalizer until it is counted. The new count and the finalizer's removal are written
+//! atomically, so each pod is counted exactly once. The keys are Jobs, and pods whose finalizer no Job will remove.
 
 mod queue;
 mod run;
@@ -25,9 +25,9 @@ use crate::admit::Propagation;
 use crate::event::Severity;
 use crate::{Change, Stamper, State, Write};
 
-/// The finalizer of a pod that is not counted yet.
+/// The finalizer on a pod that has not been counted yet.
 const TRACKING: &str = "batch.kubernetes.io/job-tracking";
-/// The label and the annotation of a pod's index.
+/// The label and annotation that hold a pod's completion index.
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -67,13 +67,13 @@ fn is_tracked(pod: &Object) -> bool {
     pod.meta().finalizers.iter().any(|name| &**name == TRACKING)
 }
 
-/// Whether a pod waits to be counted by a Job that will not.
+/// Whether a pod has the tracking finalizer but no live Job that would remove it.
 fn is_stray(state: &State, pod: &Object) -> bool {
     let job = || state.get(&controller_key(pod, Kind::Job)?);
     is_tracked(pod) && job().is_none_or(|job| is_deleted(job) || !workload::is_claimed_by(job, pod))
 }
 
-/// Whether `managedBy` leaves a Job to this controller.
+/// Whether `spec.managedBy` assigns the Job to this controller.
 fn is_ours(spec: &Value) -> bool {
     matches!(
         text(spec, "/managedBy"),
@@ -81,7 +81,7 @@ fn is_ours(spec: &Value) -> bool {
     )
 }
 
-/// The condition `Complete` or `Failed` of a Job that has ended.
+/// The `Complete` or `Failed` condition of a finished Job.
 pub(super) fn end(job: &Value) -> Option<&Value> {
     holds(job, "Complete").or_else(|| holds(job, "Failed"))
 }
@@ -136,7 +136,7 @@ pub(super) fn decide(mut job: Workload<'_>, pods: &[&Object]) -> Plan {
         .collect();
     if verdict::reach(&mut job, &tally, &running) {
         run::dismiss(&mut job, &running);
-        // A pod of a silent node may never say that it has ended.
+        // Do not wait for deleted pods on unreachable nodes: they may never report that they have terminated.
         if over.is_empty()
             && running
                 .iter()
@@ -179,7 +179,7 @@ fn report(job: &mut Workload<'_>, running: &[&Object]) {
     );
 }
 
-/// Follows `spec.suspend` in the status. The time of a resumed Job begins anew.
+/// Syncs the `Suspended` condition with `spec.suspend`, and returns that flag. Resuming a Job resets its start time.
 fn is_suspended(job: &mut Workload<'_>) -> bool {
     let is_suspended = flag(job.spec, "/suspend");
     if is_suspended != holds(&job.draft.value, "Suspended").is_some() {
@@ -201,7 +201,7 @@ fn is_suspended(job: &mut Workload<'_>) -> bool {
     is_suspended
 }
 
-/// Deletes a Job `ttlSecondsAfterFinished` after its end.
+/// Deletes a Job `ttlSecondsAfterFinished` after it has finished.
 fn expire(mut job: Workload<'_>, pods: &[&Object], ended: Millis) -> Plan {
     let late = pods
         .iter()

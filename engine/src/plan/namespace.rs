@@ -1,5 +1,5 @@
-//! Gives each namespace its default service account and the cluster's CAs, and empties those that are being deleted:
-//! a namespace goes when nothing is left in it.
+//! The namespace controller: gives each namespace its default ServiceAccount and a copy of the cluster's CA
+//! certificates. Deletes the contents of a terminating namespace, and removes the namespace once it is empty.
 
 use std::time::Duration;
 
@@ -16,14 +16,15 @@ use crate::service_account::{DEFAULT as ACCOUNT, TRUST, copy_trust};
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// The finalizer in a namespace's `spec` that stands for its content.
+/// The finalizer in a namespace's `spec` that blocks removal until its contents are deleted.
 const CONTENT: &str = "kubernetes";
 
-/// Objects deleted by one command; the next pass does the rest.
+/// The maximum number of objects deleted by one command. The next pass continues.
 const BURST: usize = 500;
 
-/// A namespace is emptied so long after its deletion, which is stamped in whole seconds. `kubectl delete -f` names the
-/// namespace first, and fails for each object that is gone already. Kubernetes waits five seconds.
+/// The delay between a namespace's deletion timestamp (in whole seconds) and the deletion of its contents. `kubectl
+/// delete -f` deletes the namespace first, and would fail for each object that is already gone. Kubernetes waits five
+/// seconds.
 const DELAY: Duration = Duration::from_secs(3);
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -105,7 +106,7 @@ fn empty(state: &State, namespace: &Object, stamper: &mut Stamper, plan: &mut Pl
     plan.again_if_written(stamper.at());
 }
 
-/// Takes the content's finalizer off an empty namespace, which goes if nobody else holds it.
+/// Removes the `kubernetes` finalizer from an empty namespace, and removes the namespace if no other finalizer remains.
 fn finalize(namespace: &Object) -> Option<Write> {
     let mut draft = Draft::of(namespace);
     let finalizers = draft.value.pointer_mut("/spec/finalizers");

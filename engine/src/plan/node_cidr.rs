@@ -1,7 +1,7 @@
-//! Gives each node a range of the cluster's addresses for its pods.
+//! The node CIDR allocator: assigns each node a range of pod addresses.
 //!
-//! There is one key for all nodes: two nodes planned by themselves on one snapshot would get the
-//! same range. A range is never taken back, and is free again when its node is gone.
+//! All nodes share one key, because two nodes reconciled separately on the same snapshot would get the same range. A
+//! range is released only when its node is deleted.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::state::State;
 /// The controller's name in events, as in Kubernetes.
 const SOURCE: &str = "cidrAllocator";
 
-/// Nodes written by one command; the next pass does the rest.
+/// The maximum number of nodes updated by one command. The next pass continues.
 const BURST: usize = 500;
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -29,7 +29,7 @@ pub(super) const CONTROLLER: Controller = Controller {
     plan,
 };
 
-/// The one key: no node has this name.
+/// The single key that covers all nodes. No real node has an empty name.
 fn all_nodes() -> Key {
     Key::cluster(Kind::Node, "")
 }
@@ -38,7 +38,7 @@ fn wakes(_state: &State, change: &Change) -> Vec<Key> {
     if change.key().kind != Kind::Node {
         return Vec::new();
     }
-    // A node that goes may leave its range to one that has none.
+    // A deleted node frees its range for a node that has none.
     let concerned = change.now.as_ref().is_none_or(lacks);
     concerned.then(all_nodes).into_iter().collect()
 }
@@ -63,7 +63,7 @@ fn plan(state: &State, _key: &Key, stamper: &mut Stamper) -> Plan {
     let (taken, odd): (BTreeSet<Range>, BTreeSet<Range>) =
         taken.partition(|range: &Range| range.prefix() == settings.node_prefix);
     let ranges = settings.pods.split(settings.node_prefix);
-    // Ranges of other sizes were written by hand, and are few.
+    // Ranges of other sizes were set manually. There are few, so a linear overlap check is enough.
     let mut free = ranges
         .filter(|range| !taken.contains(range) && !odd.iter().any(|other| other.overlaps(*range)));
     for node in lacking {
@@ -85,7 +85,7 @@ fn plan(state: &State, _key: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// Says that there is no range left, for as long as the event lasts.
+/// Records an Event that no range is free, unless that Event still exists.
 fn tell(state: &State, node: &Object, settings: &Settings, stamper: &mut Stamper, plan: &mut Plan) {
     let message = format!(
         "Node {} has no addresses for its pods: every /{} range of {} is in use",

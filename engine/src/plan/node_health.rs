@@ -1,10 +1,11 @@
-//! Decides which nodes are alive, and what becomes of the pods on those that are not.
+//! The node health controller: decides which nodes are alive, and what happens to the pods of the others.
 //!
-//! Heartbeats never touch the log: how long each node has been silent is an argument, measured by
-//! the leader on its monotonic clock. A silence takes the node's pods out of their services and lets
-//! others be started elsewhere; it stops nothing. Only what a pod tolerates, and has passed, does.
-//! Owns the condition `Ready` of silent nodes, the taints that stand for a node's condition or
-//! cordon, the mark of lost pods and their eviction; the agent corrects the rest once it is back.
+//! Heartbeats are never written to the log. The time since each node's last heartbeat is an argument, measured on the
+//! leader's monotonic clock. When a node becomes unreachable, its pods are removed from their Services and replaced
+//! elsewhere, but not stopped. They are evicted only when their tolerations expire.
+//!
+//! The controller owns the `Ready` condition of unreachable nodes, the taints that reflect a node's conditions or
+//! cordon, and the marking and eviction of lost pods. The agent corrects the rest when it reconnects.
 
 mod away;
 mod brake;
@@ -34,54 +35,55 @@ pub(super) use taints::unsettled_until;
 /// The controller's name in events, as in Kubernetes.
 const SOURCE: &str = "node-controller";
 
-/// A node silent for this long counts as lost: three heartbeats. What follows takes up to two seconds, and
-/// after five the node's pods are to be served by others.
+/// A node is unreachable after this long without a heartbeat: three missed heartbeats. Failover takes up to two more
+/// seconds, and the goal is that other pods serve the traffic after five.
 pub const SILENT_AFTER: Duration = Duration::from_secs(3);
 
-/// A node silent for this long may be falling: the heartbeats of nodes that are cut off in one
-/// moment end within one beat, and half of one is for the way here.
+/// A node's heartbeat is late after this long, and the node may be about to become unreachable. Nodes that are cut off
+/// at the same time send their last heartbeats within one interval; half an interval is added for transit.
 const LATE_AFTER: Duration = Duration::from_millis(1500);
 
-/// A node whose agent says that it is not ready counts as if it were silent after this time: to
-/// restart a container engine is no reason to start everything elsewhere.
+/// A node whose agent reports not ready is treated as unreachable after this long. The delay keeps a restart of Docker
+/// from replacing all of the node's pods.
 pub(super) const UNREADY_PATIENCE: Duration = Duration::from_secs(30);
 
-/// A pod that has lost a container on such a node serves nobody. It waits only for the quickest restart.
+/// The shorter delay for a pod that has lost a container on a not-ready node. Such a pod serves no traffic, so it waits
+/// only for a very quick restart of Docker.
 const STRANDED_PATIENCE: Duration = Duration::from_secs(2);
 
-/// The reasons of `Ready=Unknown`.
+/// The reasons for `Ready=Unknown`.
 const SILENT: &str = "NodeStatusUnknown";
 const NEVER_HEARD: &str = "NodeStatusNeverUpdated";
 const SHUTDOWN: &str = "NodeShutdown";
 
-/// What the leader heard of the nodes.
+/// The leader's record of node heartbeats.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Heartbeats {
-    /// For how long each node has been silent; a node that is not here was never heard.
+    /// The time since each node's last heartbeat. A missing node has never sent one to this leader.
     pub silent: BTreeMap<String, Duration>,
-    /// For how long this leader has been listening.
+    /// How long this leader has been receiving heartbeats.
     pub listening: Duration,
 }
 
 impl Heartbeats {
-    /// How long a node has been silent, as far as this leader can tell.
+    /// The time since a node's last heartbeat, or since this leader began listening if it has received none.
     #[must_use]
     pub fn silence(&self, node: &str) -> Duration {
         self.silent.get(node).copied().unwrap_or(self.listening)
     }
 }
 
-/// How a node is.
+/// The health of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Health {
     Ready,
-    /// Its agent says that it is not, or has said nothing yet.
+    /// The agent reports not ready, or has not reported yet.
     Unready,
-    /// Its agent was stopped, and is expected back by then.
+    /// The agent was stopped cleanly and is expected back by this time.
     Away(Millis),
-    /// Nothing is heard of it, or its host is shutting down.
+    /// The node has missed its heartbeats, or its host is shutting down.
     Silent,
-    /// It is heard again, and its agent has yet to say how it is.
+    /// Heartbeats have resumed, but the agent has not updated the `Ready` condition yet.
     Back,
 }
 
@@ -102,7 +104,7 @@ impl Health {
     }
 }
 
-/// Plans for all nodes at once: whether to act on a silence depends on all of them.
+/// Reconciles all nodes together, because the response to one unreachable node depends on the health of the others.
 #[must_use]
 pub fn node_health(state: &State, heartbeats: &Heartbeats, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
@@ -132,7 +134,7 @@ pub fn node_health(state: &State, heartbeats: &Heartbeats, stamper: &mut Stamper
     plan
 }
 
-/// Whether there is nothing to do for a node, as can be told without reading its JSON.
+/// Whether a node is healthy and needs no update. A fast path that does not parse the node's JSON.
 fn is_well(node: &Object, silence: Duration) -> bool {
     node.node().is_some_and(|view| {
         silence < SILENT_AFTER
@@ -144,18 +146,19 @@ fn is_well(node: &Object, silence: Duration) -> bool {
     })
 }
 
-/// A node as it will be after this pass.
+/// A node with the updates of this pass applied.
 struct Tended {
     node: Object,
     health: Health,
     silence: Duration,
-    /// Since when it is not ready, by the leaders' clocks; none for one that is expected back.
+    /// Since when the node has been not ready, by the leader's clock; `None` if it is ready or in its restart grace
+    /// period.
     since: Option<Millis>,
-    /// The end of the restart grace that its agent asked for, even if probes have cut it short.
+    /// The end of the restart grace period that the agent requested, even if probes have cut it short.
     grace: Option<Millis>,
 }
 
-/// Brings a node's condition and taints up to date.
+/// Updates a node's `Ready` condition and taints.
 fn tend(
     state: &State,
     node: &Object,
@@ -218,14 +221,14 @@ fn tend(
     }
 }
 
-/// What is said of a node that nobody hears, once for each silence.
+/// The condition and Event text for an unreachable node or a stopped agent, reported once per outage.
 struct Said {
     reason: &'static str,
     severity: Severity,
     message: String,
 }
 
-/// What to say of a node that has just fallen silent: why, and when its pods are deleted.
+/// The report for a node that has just become unreachable: the cause, and when its pods will be deleted.
 fn silent(
     state: &State,
     node: &Draft,
@@ -245,7 +248,7 @@ fn silent(
     let (reason, cause) = if away::is_shutting_down(node) {
         (SHUTDOWN, "The host is shutting down.".to_owned())
     } else if grace.is_some() {
-        let cause = "The agent was stopped, and its pods no longer answer.";
+        let cause = "The agent was stopped, and its pods no longer respond.";
         (SILENT, cause.to_owned())
     } else if reason.is_some() {
         let since = now.before(silence).rfc3339();

@@ -1,5 +1,5 @@
-//! Removes the pods of nodes that are gone: nobody is left to stop them, or to say that they
-//! stopped. Keys are nodes, those that do not exist included.
+//! The pod garbage collector: force-deletes the pods of deleted nodes, because no agent is left to stop them or report
+//! on them. The keys are nodes, including ones that no longer exist.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::apply::Change;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Pods removed by one command; the next pass does the rest.
+/// The maximum number of pods deleted by one command. The next pass continues.
 const BURST: usize = 500;
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -42,7 +42,7 @@ fn resync(state: &State) -> Vec<Key> {
     nodes.into_iter().collect()
 }
 
-/// The node of a pod, if it has one and that does not exist.
+/// The key of the pod's node, if the pod is bound to a node that does not exist.
 fn lost_node(state: &State, pod: &Object) -> Option<Key> {
     let key = Key::cluster(Kind::Node, pod.pod()?.node.as_ref()?);
     state.get(&key).is_none().then_some(key)

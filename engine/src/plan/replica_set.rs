@@ -1,9 +1,9 @@
-//! Decides which pods a ReplicaSet or a ReplicationController lacks or has too many of (step 9 of the walk).
+//! The ReplicaSet and ReplicationController controller: creates and deletes pods to match `spec.replicas`.
 //!
-//! Owns the set's pods' existence and the set's status; never touches a pod's spec or status.
-//! Pods on their way out do not count: a replacement is made at once. Nor do lost ones, of which
-//! nothing is heard; but they are never too many, and stay if they come back. A pod that may
-//! still be writing exclusive data (`exclusive.rs`) counts in both cases.
+//! Owns the existence of the pods and the set's status; never changes a pod's spec or status. Terminating pods are not
+//! counted, so they are replaced immediately. Lost pods (on unreachable nodes) are replaced too, but are never deleted
+//! as surplus, and are kept if they come back. A terminating or lost pod that may still be writing exclusive data does
+//! count; see the `exclusive` module.
 
 mod stand_ins;
 mod surplus;
@@ -14,7 +14,7 @@ use self::stand_ins::STANDS_IN_FOR;
 use super::workload::{self, BURST, Workload, has_ended, is_deleted, is_lost, is_ready};
 use super::{Controller, all, deletion};
 
-/// Failed pods that are kept for people to look at; older ones are removed.
+/// The number of terminated pods kept for inspection. Older ones are deleted.
 const FAILED_KEPT: usize = 3;
 const KINDS: [Kind; 2] = [Kind::ReplicaSet, Kind::ReplicationController];
 
@@ -44,7 +44,7 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
         if active.len() > desired {
             shrink(set, &mut active, &lost, desired);
         } else {
-            // A fenced pod and a writer of exclusive data keep their places until they are gone.
+            // Fenced pods and writers of exclusive data count as replicas until they are gone.
             let leaving = pods.iter().filter(|pod| {
                 let is_fenced = super::fencing::is_fenced(pod) && workload::may_run(pod);
                 is_deleted(pod) && (is_fenced || set.exclusive.is_held_by(pod))
@@ -59,7 +59,7 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
     report(set, &active);
 }
 
-/// Removes finished pods but for the youngest few.
+/// Deletes terminated pods, except for the newest [`FAILED_KEPT`].
 fn bury(set: &mut Workload<'_>, mut finished: Vec<Object>) {
     finished.sort_by_key(|pod| (std::cmp::Reverse(pod.meta().created), pod.key().clone()));
     for pod in finished.iter().skip(FAILED_KEPT) {
@@ -69,7 +69,7 @@ fn bury(set: &mut Workload<'_>, mut finished: Vec<Object>) {
     }
 }
 
-/// Creates missing pods, the first of them for those that are lost.
+/// Creates the missing pods. The first ones are annotated as replacements for lost pods.
 fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     if lost.is_empty() {
         set.plan.writes.extend(stand_ins::promote(active));
@@ -88,11 +88,11 @@ fn grow(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desir
     }
 }
 
-/// Deletes what is too much, in Kubernetes' order, and leaves the others.
+/// Deletes surplus pods in Kubernetes' order, and removes them from `active`.
 fn shrink(set: &mut Workload<'_>, active: &mut Vec<Object>, lost: &[Object], desired: usize) {
     surplus::sort(set.state, set.owner, active, lost);
     let mut pairs = stand_ins::undecided(set.state, active, set.now());
-    // An older version has made stand-ins for writers of exclusive data too. They go at once.
+    // Older versions of Skiff also created replacements for writers of exclusive data. Delete those without waiting.
     let holds = |place: usize| {
         active
             .get(place)

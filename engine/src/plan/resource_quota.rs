@@ -1,4 +1,4 @@
-//! Reports in a ResourceQuota's status how much of it is used. `quota.rs` enforces it.
+//! The ResourceQuota controller: reports usage in a quota's status. The limits are enforced by the `quota` module.
 
 use skiff_api::{Key, Kind, Object};
 

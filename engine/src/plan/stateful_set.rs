@@ -1,7 +1,8 @@
-//! Decides which pods a StatefulSet has: one of each ordinal, made upwards, removed and updated downwards.
+//! The StatefulSet controller: keeps one pod per ordinal. Pods are created in ascending order, and deleted and updated
+//! in descending order.
 //!
-//! A pod's name is its identity. Its successor cannot be made while it is in the state, and it leaves the
-//! state when its agent has confirmed its end or its lease is over (`fencing.rs`).
+//! A pod's name is its identity, so its replacement cannot be created while the old pod object exists. That object is
+//! removed once the agent confirms that the pod has stopped, or its fencing lease has expired.
 
 mod claims;
 #[cfg(test)]
@@ -30,7 +31,7 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let mut keys = workload::wakes(state, change, kind);
     match key.kind {
         Kind::ConfigMap | Kind::Secret => keys.extend(reload::wakes(state, change, kind)),
-        // Its name is free now.
+        // A deleted pod or claim frees its name, which a StatefulSet may be waiting for.
         Kind::PersistentVolumeClaim | Kind::Pod if change.now.is_none() => {
             let sets = state.list(kind, Some(&key.namespace)).map(Object::key);
             keys.extend(sets.filter(|set| key.name.contains(&*set.name)).cloned());
@@ -40,20 +41,20 @@ fn wakes(state: &State, change: &Change) -> Vec<Key> {
     keys
 }
 
-/// The pods of a set, and what they should be.
+/// The pods of a StatefulSet by ordinal, with the desired ordinals and revisions.
 struct Members<'a> {
     pods: BTreeMap<i64, &'a Object>,
     wanted: Range<i64>,
     /// Pods below this ordinal are not updated.
     partition: i64,
     latest: Revision,
-    /// The revision that all pods had last.
+    /// The last revision that was fully rolled out.
     current: Revision,
-    /// `podManagementPolicy` is `OrderedReady`.
+    /// Whether `podManagementPolicy` is `OrderedReady`.
     is_ordered: bool,
 }
 
-/// The number in `PREFIX-3`.
+/// Parses the ordinal from a name such as `PREFIX-3`.
 fn ordinal(prefix: &str, name: &str) -> Option<i64> {
     let digits = name.strip_prefix(prefix)?.strip_prefix('-')?;
     digits
@@ -92,7 +93,7 @@ pub(super) fn decide(set: &mut Workload<'_>, pods: &[&Object]) {
 }
 
 impl Members<'_> {
-    /// Makes the missing pods. Returns whether the set may go on to its next step.
+    /// Creates missing pods and deletes terminated ones. Returns whether scale-down and updates may proceed.
     fn grow(&self, set: &mut Workload<'_>) -> bool {
         for ordinal in self.wanted.clone() {
             match self.pods.get(&ordinal) {
@@ -109,8 +110,8 @@ impl Members<'_> {
         true
     }
 
-    /// Whether a pod has ended, or is the unready rest of a rollout that was given up. Kubernetes leaves
-    /// the latter for a person to delete.
+    /// Whether a pod must be replaced because it has terminated, or is an unready leftover of an abandoned rollout.
+    /// Kubernetes requires the latter to be deleted manually.
     fn is_spent(&self, set: &mut Workload<'_>, ordinal: i64, pod: &Object) -> bool {
         if has_ended(pod) {
             return set.may_replace(pod);
@@ -160,7 +161,7 @@ impl Members<'_> {
         set.create(pod)
     }
 
-    /// Deletes the pods beyond the wanted ordinals. Returns whether the set may go on to its next step.
+    /// Deletes the pods outside the desired ordinals. Returns whether updates may proceed.
     fn shrink(&self, set: &mut Workload<'_>) -> bool {
         for (_, pod) in self
             .pods
@@ -196,7 +197,8 @@ impl Members<'_> {
         {
             let is_outdated = !self.latest.has(pod) && !self.is_spent(set, *ordinal, pod);
             let is_available = set.is_available(pod);
-            // An unavailable pod costs nothing more, once those above it are done.
+            // Deleting an unavailable pod does not reduce availability, so allow it once all higher ordinals are
+            // updated.
             if is_outdated && (left > 0 || (!is_available && is_first)) {
                 left -= i64::from(is_available);
                 set.delete(pod);

@@ -1,5 +1,5 @@
-//! The phase of each volume, and its end. A claim that is merely absent never costs data: only a deletion
-//! of the claim or of the volume does.
+//! The PersistentVolume controller: sets the phase of volumes without a claim, and deletes reclaimed volumes. Data is
+//! removed only after the claim or the volume is explicitly deleted, never because a claim is merely missing.
 
 use serde_json::{Value, json};
 use skiff_api::json::{annotation, text};
@@ -39,7 +39,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     let mut draft = Draft::of(object);
     let (meta, volume) = (object.meta(), &mut draft.value);
     if holder(state, volume).is_some() {
-        // The claim's plan writes it.
+        // The claim controller updates volumes that have a claim.
         return plan;
     }
     let is_protected = meta
@@ -68,7 +68,8 @@ fn status(volume: &Value) -> Value {
         "" if text(volume, "/spec/claimRef/uid").is_empty() => return json!({"phase": "Available"}),
         "" => (
             "DataKept",
-            "its claim is gone; remove spec.claimRef.uid to keep the data for a new claim of that name, or delete the volume"
+            "its claim was deleted; remove spec.claimRef.uid to keep the data for a new claim of that \
+                 name, or delete the volume"
                 .into(),
         ),
         claim if annotation(volume, TAKEN).is_empty() => {
@@ -82,7 +83,7 @@ fn status(volume: &Value) -> Value {
     json!({"phase": "Released", "reason": reason, "message": message})
 }
 
-/// Deletes a volume if its policy says so and Skiff can remove its data.
+/// Deletes a volume if its reclaim policy is `Delete` and Skiff can remove its data.
 pub(super) fn reclaim(state: &State, volume: &Object, stamper: &mut Stamper) -> Option<Write> {
     is_disposable(&volume.to_value())
         .then(|| deletion::delete(state, volume, Haste::Graceful, None, stamper))?

@@ -1,5 +1,5 @@
-//! Binds each claim to a volume, keeps it while pods use it, and says what is wrong with it.
-//! A claim and its volume change in one group of writes, so no volume is ever bound twice.
+//! The claim controller: binds each claim to a volume, delays its deletion while pods use it, and reports its problems.
+//! A claim and its volume are written atomically, so no volume is ever bound twice.
 
 mod choose;
 
@@ -19,12 +19,12 @@ use crate::volume::{
 };
 use crate::{Change, Draft, Stamper, State, Write};
 
-/// The condition of a claim that waits or is in trouble. Its reason says which.
+/// The condition of a claim that is waiting or has a problem. Its reason gives the cause.
 const ATTENTION: &str = "NeedsAttention";
-/// The one reason that is no warning.
+/// The only reason that is reported as a normal Event rather than a warning.
 const FIRST_CONSUMER: &str = "WaitForFirstConsumer";
 
-/// A reason and a message.
+/// A claim's problem, as a condition reason and message.
 type Trouble = (&'static str, String);
 
 pub(super) const CONTROLLER: Controller = Controller {
@@ -90,7 +90,10 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
             None,
             Some((
                 "InUse",
-                format!("the claim is deleted once pod {} is gone", pod.key().name),
+                format!(
+                    "the claim will be deleted once pod {} is gone",
+                    pod.key().name
+                ),
             )),
         )
     } else {
@@ -106,7 +109,7 @@ fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// Binds a claim, or keeps it bound. Returns the write of its volume.
+/// Binds a claim, or updates an existing binding. Returns the write for the volume and the claim's problem, if any.
 fn settle(
     state: &State,
     claim: &mut Draft,
@@ -123,7 +126,8 @@ fn settle(
     };
     follow_backups(state, &claim.value, &mut found);
     let (claim, volume) = (&mut claim.value, &mut found.value);
-    // Admission has asked the class. A directory grows by its number alone.
+    // Expand a managed directory by raising its recorded capacity. Admission has checked that the class allows
+    // expansion.
     if volume::directory(volume).is_some() && volume::request(claim) > volume::capacity(volume) {
         volume["spec"]["capacity"]["storage"] =
             claim["spec"]["resources"]["requests"]["storage"].clone();
@@ -152,8 +156,8 @@ fn lost_node(state: &State, claim: &Value, volume: &Value) -> Option<Trouble> {
     Some((
         reason,
         format!(
-            "the data is on node {node}, which {is}. It is available again when the node returns. \
-             Only if the node is lost for good, {help}delete the claim to start with an empty volume"
+            "the data is on node {node}, which {is}. It is available again when the node returns. Only if \
+                 the node is permanently lost, {help}delete the claim to start with an empty volume"
         ),
     ))
 }
@@ -165,7 +169,7 @@ fn overfull(volume: &Value) -> Option<Trouble> {
     })
 }
 
-/// Sets the claim's condition. Returns an event if that is news.
+/// Sets or removes the claim's `NeedsAttention` condition. Returns an Event if the message has changed.
 fn report(
     state: &State,
     about: &Object,
@@ -204,7 +208,7 @@ fn report(
     is_news.then(|| event::record(state, &note, stamper))
 }
 
-/// Removes a deleted claim that nothing else holds, and marks its volume in the same group.
+/// Removes a deleted claim that has no other finalizers, and reclaims its volume in the same atomic write.
 fn release(state: &State, claim: &Object, stamper: &mut Stamper) -> Option<Write> {
     if claim
         .meta()

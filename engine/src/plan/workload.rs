@@ -1,5 +1,5 @@
-//! What all controllers share that make pods of a template: finding their pods, admitting new ones,
-//! deleting, and saying so. Which pods there should be is each controller's own decision.
+//! Logic shared by all controllers that create pods from a template: finding, admitting, creating and deleting pods,
+//! and reporting status and Events. Each controller decides for itself which pods should exist.
 
 mod pods;
 pub(super) mod reload;
@@ -23,45 +23,45 @@ use crate::event::{Note, Severity};
 use crate::quota::Quotas;
 use crate::{Change, Draft, Stamper, State, Write, kinds, pod_security};
 
-/// Pods made or deleted by one command: its bytes must fit a log entry and its apply must not
-/// hold up other writers. The next pass does the rest.
+/// The maximum number of pods created or deleted by one command, so that it fits into a log entry and does not delay
+/// other writers. The next pass continues.
 pub(super) const BURST: usize = 500;
-/// The same in bytes. With a quota all writes of a plan are one group.
+/// The size limit of one pass's writes, in bytes. If a quota applies, they all form one atomic group.
 pub(super) const BURST_BYTES: usize = 1 << 20;
-/// A pod that failed sooner than this after it was made keeps its place until then: what fails at
-/// once would otherwise be made again as fast as the cluster can.
+/// The minimum age of a terminated pod before it is replaced. Without it, a pod that fails immediately would be
+/// recreated in a tight loop.
 pub(super) const BACK_OFF: Duration = Duration::from_secs(10);
-/// One event for each pod up to this many in a pass; beyond it, one for all the rest.
+/// The maximum number of Events per pass for created pods, and for deleted pods. The last Event summarizes the rest.
 pub(super) const NOTES: usize = 10;
 
-/// A workload in the middle of a pass.
+/// The working state of one pass over a workload.
 pub(super) struct Workload<'a> {
     pub(super) state: &'a State,
     pub(super) owner: &'a Object,
     /// The owner's `spec`.
     pub(super) spec: &'a Value,
-    /// The owner as it will be.
+    /// The owner, with the changes of this pass.
     pub(super) draft: Draft,
     pub(super) stamper: &'a mut Stamper,
     pub(super) plan: Plan,
-    /// What a pod must not share with its replacement.
+    /// The data that a pod must not share with its replacement.
     pub(super) exclusive: Exclusive,
-    /// Why a replacement is not made in this pass.
+    /// Why a replacement pod is not created in this pass.
     pub(super) wait: Option<Wait>,
     selector: LabelSelector,
-    /// What a webhook has said against the next pod.
+    /// An admission webhook's reason for denying new pods.
     denial: Option<&'a str>,
-    /// Why a pod could not be made in this pass.
+    /// Why a pod could not be created in this pass.
     refusal: Option<String>,
-    /// Read when the first pod is made.
+    /// The namespace's quotas, loaded when the first pod is created.
     quotas: Option<Quotas>,
-    /// Draws the names of new pods.
+    /// Generates the names of new pods.
     names: Stamper,
     created: Vec<Object>,
     deleted: Vec<Object>,
 }
 
-/// Plans a workload of any kind. With a webhook's `denial` it makes no pods, and its status says why.
+/// Reconciles a workload of any kind. If a webhook's `denial` is given, creates no pods and reports it in the status.
 pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut Stamper) -> Plan {
     let mut plan = Plan::default();
     let Some(owner) = state.get(key) else {
@@ -110,12 +110,12 @@ pub fn workload(state: &State, key: &Key, denial: Option<&str>, stamper: &mut St
     plan
 }
 
-/// [`workload`] as the plan of a controller.
+/// [`workload`] without a denial, in the signature that a `Controller` needs.
 pub(super) fn plan(state: &State, key: &Key, stamper: &mut Stamper) -> Plan {
     workload(state, key, None, stamper)
 }
 
-/// The workloads of a kind that a change concerns.
+/// The workloads of `kind` to reconcile after a change.
 pub(super) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let object = change.object();
     let namespace = Some(&*object.key().namespace);
@@ -138,7 +138,7 @@ pub(super) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     }
 }
 
-/// The objects of a kind that would adopt an orphan.
+/// The workloads of `kind` whose selector matches an orphan.
 pub(super) fn adopters(state: &State, kind: Kind, orphan: &Object) -> Vec<Key> {
     let all = state.list(kind, Some(&orphan.key().namespace));
     all.filter(|one| selects(one, orphan))
@@ -146,7 +146,7 @@ pub(super) fn adopters(state: &State, kind: Kind, orphan: &Object) -> Vec<Key> {
         .collect()
 }
 
-/// A workload's selector. An empty one selects nothing here.
+/// A workload's selector; `None` if it is invalid or empty, so that it selects nothing.
 pub(super) fn selector(workload: &Value) -> Option<LabelSelector> {
     let selector = LabelSelector::from_json(&kinds::pod_selector(workload)).ok()?;
     (!selector.is_empty()).then_some(selector)
@@ -156,14 +156,14 @@ fn selects(owner: &Object, object: &Object) -> bool {
     selector(&owner.to_value()).is_some_and(|selector| selector.matches(&object.meta().labels))
 }
 
-/// Whether a workload would count a pod as its own.
+/// Whether a workload controls a pod and its selector still matches the pod.
 #[must_use]
 pub fn is_claimed_by(owner: &Object, pod: &Object) -> bool {
     let controller = pod.meta().controller();
     controller.is_some_and(|found| found.uid == owner.meta().uid) && selects(owner, pod)
 }
 
-/// Kubernetes' name for the controller of a kind, in events.
+/// The Event source that Kubernetes uses for this kind's controller.
 pub(super) fn source(kind: Kind) -> String {
     format!(
         "{}-controller",
@@ -188,7 +188,7 @@ pub(super) fn has_ended(pod: &Object) -> bool {
     pod.pod().is_some_and(|view| view.phase.is_terminal())
 }
 
-/// Whether a pod's containers may be running. A deletion without grace says that they are not.
+/// Whether a pod's containers may be running. A deletion with a zero grace period implies that they are not.
 pub(super) fn may_run(pod: &Object) -> bool {
     !has_ended(pod)
         && pod
@@ -202,12 +202,12 @@ impl Workload<'_> {
         self.stamper.at()
     }
 
-    /// Whether it may make and delete pods: neither it nor its namespace is being deleted.
+    /// Whether pods may be created and deleted: neither the workload nor its namespace is being deleted.
     pub(super) fn is_acting(&self) -> bool {
         !is_deleted(self.owner) && is_open(self.state, &self.owner.key().namespace)
     }
 
-    /// Whether a time has come. If not, the workload is planned again then.
+    /// Whether the time `at` has been reached. If not, requeues the workload for that time.
     pub(super) fn is_due(&mut self, at: Millis) -> bool {
         if at > self.now() {
             self.plan.look_again(at);
@@ -223,12 +223,12 @@ impl Workload<'_> {
             && (settle.is_zero() || since.is_none_or(|since| self.is_due(since.after(settle))))
     }
 
-    /// Whether a pod that has ended is old enough to be replaced.
+    /// Whether a terminated pod is old enough to be replaced.
     pub(super) fn may_replace(&mut self, pod: &Object) -> bool {
         self.is_due(pod.meta().created.after(BACK_OFF))
     }
 
-    /// Whether this pass takes one more write after so many of its sort. If not, another pass follows.
+    /// Whether this pass can take another write after `count` of the same type. If not, requeues the workload.
     fn has_room(&mut self, count: usize) -> bool {
         let bytes: usize = self.plan.writes.iter().map(Write::size).sum();
         let has_room = count < BURST && bytes < BURST_BYTES;
@@ -238,7 +238,7 @@ impl Workload<'_> {
         has_room
     }
 
-    /// Deletes a pod with its own grace.
+    /// Deletes a pod with its own grace period.
     pub(super) fn delete(&mut self, pod: &Object) {
         if self.has_room(self.deleted.len())
             && let Some(write) = deletion::delete_pod(self.state, pod, self.stamper)
@@ -248,7 +248,7 @@ impl Workload<'_> {
         }
     }
 
-    /// Writes a count into the status. Zero is written as nothing, as Kubernetes does.
+    /// Sets a count in the status, omitting zero as Kubernetes does.
     pub(super) fn count(&mut self, field: &str, number: usize) {
         self.report(field, (number > 0).then_some(number));
     }
@@ -262,7 +262,7 @@ impl Workload<'_> {
         };
     }
 
-    /// Sets a condition, with an event of the same words if they are news.
+    /// Sets a condition and records a matching Event, unless the message is unchanged.
     pub(super) fn declare(&mut self, severity: Severity, condition: &Condition<'_>) {
         let now = self.now();
         let status = &mut self.draft.value["status"];
@@ -283,7 +283,7 @@ impl Workload<'_> {
         );
     }
 
-    /// Records an event about the workload.
+    /// Records an Event about the workload.
     pub(super) fn note(&mut self, severity: Severity, reason: &str, message: &str) {
         let note = Note {
             about: self.owner,
@@ -295,7 +295,8 @@ impl Workload<'_> {
         self.plan.note(self.state, &note, self.stamper);
     }
 
-    /// Says what was made, deleted and refused. The owner's draft is left for the caller to write.
+    /// Records the Events and conditions for created, deleted and rejected pods. The caller must write the returned
+    /// draft of the owner.
     pub(super) fn finish(mut self) -> (Plan, Draft) {
         let (created, deleted) = (
             std::mem::take(&mut self.created),

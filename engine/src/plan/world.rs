@@ -1,4 +1,4 @@
-//! A cluster in a test: the real state, `apply` and plans, and a node agent that obeys orders.
+//! A simulated cluster for controller tests: the real state, `apply` and controllers, with a fake node agent.
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object};
@@ -11,7 +11,7 @@ use crate::stamp::Stamper;
 use crate::state::State;
 use crate::{admit, ownership::Writer, patch};
 
-/// More passes than any sane plan needs to come to rest.
+/// More passes than any correct controller needs to converge.
 const PASSES_MAX: usize = 200;
 
 pub(crate) struct World {
@@ -37,7 +37,7 @@ impl World {
         Stamper::new(self.now, self.seed)
     }
 
-    /// Creates or replaces an object, as a user may.
+    /// Creates or replaces an object, bypassing admission.
     pub(crate) fn put(&mut self, mut value: Value) -> Object {
         if value["metadata"]["uid"].is_null() {
             value["metadata"]["uid"] = self.stamper().uid().as_str().into();
@@ -52,7 +52,7 @@ impl World {
         self.state.get(object.key()).unwrap().clone()
     }
 
-    /// Creates an object in `d` through admission; `more` is merged into the spec of a [`workload`] `w`.
+    /// Creates the [`workload`] `w` in namespace `d` through admission, with `more` merged into its spec.
     pub(crate) fn admit(&mut self, kind: Kind, more: Value) -> Result<Key, String> {
         let patch = json!({"spec": more});
         let value =
@@ -75,7 +75,7 @@ impl World {
         self.state.get(key).unwrap().to_value()
     }
 
-    /// Merges a patch into an object, and lets the plans rest.
+    /// Applies a merge patch to an object, and runs the controllers until they converge.
     pub(crate) fn patch(&mut self, key: &Key, patch: Value) {
         self.change(key, |value| {
             *value = patch::apply(
@@ -96,34 +96,34 @@ impl World {
         self.settle();
     }
 
-    /// Lets time pass, and the plans rest.
+    /// Advances the clock, and runs the controllers until they converge.
     pub(crate) fn wait(&mut self, seconds: i64) {
         self.now.0 += seconds * 1000;
         self.settle();
     }
 
-    /// The agent removes what is deleted and runs what is new; then the plans rest.
+    /// Acts as the agent: removes deleted pods and starts new ones. Then runs the controllers until they converge.
     pub(crate) fn obey(&mut self) {
         self.reap();
         self.run_all();
         self.settle();
     }
 
-    /// The agent: reports that a pod has ended with an exit code.
+    /// Acts as the agent: reports that a pod has exited with `code`.
     pub(crate) fn exit(&mut self, pod: &Key, code: i64) {
         let state = json!({"terminated": {"exitCode": code, "finishedAt": self.now.rfc3339()}});
         let phase = if code == 0 { "Succeeded" } else { "Failed" };
         self.patch(pod, json!({"status": {"phase": phase, "containerStatuses": [{"name": "c", "state": state}]}}));
     }
 
-    /// Changes an object, as a user or an agent may.
+    /// Edits an object directly, without running the controllers.
     pub(crate) fn change(&mut self, key: &Key, change: impl FnOnce(&mut Value)) {
         let mut draft = Draft::of(self.state.get(key).unwrap());
         change(&mut draft.value);
         self.apply(draft.write().into_iter().collect());
     }
 
-    /// Applies writes, all of which must hold.
+    /// Applies writes, and asserts that all of them succeed.
     pub(crate) fn apply(&mut self, writes: Vec<Write>) {
         let applied = self.state.apply(&Command {
             term: 1,
@@ -135,7 +135,8 @@ impl World {
         }
     }
 
-    /// Runs one plan and applies it. Unless it asks to be run again now, a second pass is empty.
+    /// Reconciles one key and applies the writes. Asserts that a second pass writes nothing, unless the first requeued
+    /// immediately.
     pub(crate) fn step(&mut self, controller: &Controller, key: &Key) -> Plan {
         let mut stamper = self.stamper();
         let plan = (controller.plan)(&self.state, key, &mut stamper);
@@ -152,7 +153,7 @@ impl World {
         plan
     }
 
-    /// Runs all plans until they rest. Returns when the first of them wants to look again.
+    /// Runs all controllers until they converge. Returns the earliest requeue time.
     pub(crate) fn settle(&mut self) -> Option<Millis> {
         for _ in 0..PASSES_MAX {
             let mut rest = true;
@@ -170,21 +171,21 @@ impl World {
                 return again;
             }
         }
-        panic!("the plans do not come to rest");
+        panic!("the controllers do not converge");
     }
 
     pub(crate) fn list(&self, kind: Kind) -> Vec<Object> {
         self.state.list(kind, Some("d")).cloned().collect()
     }
 
-    /// The pods that nobody deleted.
+    /// The pods that are not being deleted.
     pub(crate) fn active(&self) -> Vec<Object> {
         let mut pods = self.list(Kind::Pod);
         pods.retain(|pod| pod.meta().deletion.is_none());
         pods
     }
 
-    /// The agent: binds a pod to a node and reports it running, ready or not.
+    /// Acts as the agent: binds a pod to a node and reports it as running, with the given readiness.
     pub(crate) fn run(&mut self, pod: &Key, node: &str, ready: bool) {
         let now = self.now;
         self.change(pod, |pod| {
@@ -201,7 +202,7 @@ impl World {
         });
     }
 
-    /// The agent: runs every active pod that is not ready yet.
+    /// Acts as the agent: makes every active pod running and ready.
     pub(crate) fn run_all(&mut self) {
         for pod in self.active() {
             if !pod.pod().unwrap().ready {
@@ -210,7 +211,7 @@ impl World {
         }
     }
 
-    /// The agent: removes the pods that are on their way out.
+    /// Acts as the agent: removes the terminating pods.
     pub(crate) fn reap(&mut self) {
         let gone: Vec<Write> = self
             .list(Kind::Pod)
@@ -221,7 +222,7 @@ impl World {
         self.apply(gone);
     }
 
-    /// The messages of the events of a reason, in the order of their making.
+    /// The messages of the Events with this reason, in the order they were written.
     pub(crate) fn said(&self, reason: &str) -> Vec<String> {
         let events = self.state.list(Kind::Event, None).cloned();
         let mut events: Vec<Object> = events
@@ -235,7 +236,7 @@ impl World {
     }
 }
 
-/// A Deployment as admission leaves it.
+/// A Deployment with its defaults filled in, as after admission.
 pub(crate) fn deployment(name: &str, replicas: i64, image: &str) -> Value {
     json!({"apiVersion": "apps/v1", "kind": "Deployment",
         "metadata": {"name": name, "namespace": "d", "generation": 1},
@@ -251,7 +252,7 @@ pub(crate) fn template(app: &str, image: &str) -> Value {
         "spec": {"containers": [{"name": "c", "image": image}]}})
 }
 
-/// The least that a user writes for an object `w` of a kind.
+/// A minimal manifest for an object of `kind` named `w`.
 fn workload(kind: Kind) -> Value {
     let mut once = template("w", "one");
     once["spec"]["restartPolicy"] = "Never".into();
@@ -274,14 +275,14 @@ fn workload(kind: Kind) -> Value {
     json!({"apiVersion": kind.info().api_version(), "kind": kind.info().name, "metadata": {field: "w"}, "spec": spec})
 }
 
-/// A world with one such object.
+/// A world that contains one such object, with `spec` merged in.
 pub(crate) fn with(kind: Kind, spec: Value) -> (World, Key) {
     let mut world = World::new(1);
     let key = world.admit(kind, spec).unwrap();
     (world, key)
 }
 
-/// A pod as `IMAGE`, with `?` if it is not ready and `-` if it is deleted.
+/// Summarizes a pod as its image, followed by `?` if it is not ready or `-` if it is terminating.
 pub(crate) fn look(pod: &Object) -> String {
     let mark = match (pod.meta().deletion, pod.pod().unwrap().ready) {
         (Some(_), _) => "-",

@@ -1,4 +1,4 @@
-//! The controls of the Pod Security Standards: a table with a function for each row.
+//! The controls of the Pod Security Standards, as a table of check functions.
 
 mod baseline;
 mod restricted;
@@ -9,12 +9,12 @@ use std::ops::RangeInclusive;
 use super::Level;
 use super::look::{Found, Pod};
 
-/// Something that a pod asks for beyond its level.
+/// One way in which a pod violates its level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Violation {
-    /// What it is.
+    /// The short name of the violation.
     pub(super) reason: String,
-    /// Who asks for it, and what should be there instead.
+    /// The offending containers or fields, and what is required instead.
     detail: String,
 }
 
@@ -26,7 +26,7 @@ impl Violation {
         }
     }
 
-    /// The violation by those who were found, if anybody was; `detail` is told who and what.
+    /// Builds a violation unless `found` is empty. `detail` receives the formatted offenders and their values.
     fn by(found: &Found<'_>, reason: &str, detail: impl Fn(&str, &str) -> String) -> Option<Self> {
         let detail = || detail(&found.by(), &found.quoted());
         (!found.is_empty()).then(|| Self::new(reason, detail()))
@@ -39,7 +39,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Checks a pod against a level. The order is Kubernetes'.
+/// Checks a pod against a level. Violations are in the same order as in Kubernetes.
 pub(super) fn run(level: Level, pod: &Pod<'_>) -> Vec<Violation> {
     let applies = |row: &&Row| match level {
         Level::Privileged => false,
@@ -50,7 +50,7 @@ pub(super) fn run(level: Level, pod: &Pod<'_>) -> Vec<Violation> {
     rows.filter_map(|row| (row.check)(pod)).collect()
 }
 
-/// A control, and the versions of Kubernetes 1 in which each level has it.
+/// A control, with the Kubernetes minor versions in which it applies at each level.
 struct Row {
     baseline: Versions,
     restricted: Versions,

@@ -1,27 +1,27 @@
-//! A pod as the checks see it: who in it has which setting, and how that is said.
+//! Helpers for the checks: find the containers with a forbidden setting, and format them for messages.
 
 use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-/// A pod or a template of one, judged as of a version.
+/// A pod or pod template, with the version to check it against.
 pub(super) struct Pod<'a> {
     pub(super) annotations: &'a Value,
     pub(super) spec: &'a Value,
-    /// Containers of all kinds.
+    /// Init, regular and ephemeral containers.
     pub(super) containers: Vec<&'a Value>,
-    /// Of Kubernetes 1.
+    /// The Kubernetes minor version whose checks apply.
     pub(super) minor: u16,
 }
 
-/// Who has settings that they should not have.
+/// The forbidden settings that a check found, and where.
 #[derive(Default)]
 pub(super) struct Found<'a> {
-    /// Whether the pod itself has one.
+    /// Whether the pod-level security context has a forbidden setting.
     by_pod: bool,
-    /// The containers that have one.
+    /// The names of the containers with a forbidden setting.
     by: Vec<&'a str>,
-    /// The settings, each once.
+    /// The forbidden values.
     pub(super) what: BTreeSet<String>,
 }
 
@@ -38,7 +38,7 @@ impl<'a> Pod<'a> {
         }
     }
 
-    /// Looks for bad settings of containers.
+    /// Collects the forbidden values that `bad` returns for each container.
     pub(super) fn containers(&self, bad: impl Fn(&'a Value) -> Vec<String>) -> Found<'a> {
         let mut found = Found::default();
         for container in &self.containers {
@@ -51,7 +51,7 @@ impl<'a> Pod<'a> {
         found
     }
 
-    /// Looks for bad settings in the security contexts of the pod and its containers.
+    /// Collects the forbidden values that `bad` returns for the pod's and each container's security context.
     pub(super) fn contexts(&self, bad: impl Fn(&'a Value) -> Vec<String>) -> Found<'a> {
         let of_pod = bad(&self.spec["securityContext"]);
         let mut found = self.containers(|container| bad(&container["securityContext"]));
@@ -66,12 +66,12 @@ impl Found<'_> {
         !self.by_pod && self.by.is_empty()
     }
 
-    /// The verb for the containers that were found.
+    /// "uses" or "use", to agree with the number of containers.
     pub(super) fn use_(&self) -> &'static str {
         if self.by.len() == 1 { "uses" } else { "use" }
     }
 
-    /// `pod and containers "a", "b"`
+    /// Formats the offenders: `pod and containers "a", "b"`.
     pub(super) fn by(&self) -> String {
         let pod = self.by_pod.then(|| "pod".to_owned());
         let containers = (!self.by.is_empty()).then(|| named("container", &self.by));
@@ -79,18 +79,18 @@ impl Found<'_> {
         all.join(" and ")
     }
 
-    /// `"a", "b"`
+    /// Formats the forbidden values: `"a", "b"`.
     pub(super) fn quoted(&self) -> String {
         quote(&self.what)
     }
 }
 
-/// `container "a"`, `containers "a", "b"`
+/// Formats a noun with names: `container "a"`, `containers "a", "b"`.
 pub(super) fn named(what: &str, names: &[&str]) -> String {
     format!("{} {}", plural(what, names.len()), quote(names))
 }
 
-/// A word for one or for several.
+/// Appends `s` to the word unless `count` is 1.
 pub(super) fn plural(word: &str, count: usize) -> String {
     format!("{word}{}", if count == 1 { "" } else { "s" })
 }
@@ -107,12 +107,12 @@ pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The texts of a list.
+/// The strings in a JSON array.
 pub(super) fn words(list: &Value) -> impl Iterator<Item = &str> {
     items(list).filter_map(Value::as_str)
 }
 
-/// A text, if it is given and none of those that may be.
+/// Returns the value as a finding if it is a string outside `allowed`.
 pub(super) fn other_than(value: &Value, allowed: &[&str]) -> Vec<String> {
     let found = value.as_str().filter(|word| !allowed.contains(word));
     found.map(str::to_owned).into_iter().collect()

@@ -1,10 +1,10 @@
-//! What the names in a ResourceQuota measure, and which pods its scopes choose.
+//! Parses the resource names of a ResourceQuota, measures objects against them, and evaluates quota scopes.
 
 use serde_json::Value;
 use skiff_api::json::{items, text, texts};
 use skiff_api::{Kind, Object, Requests, quantity};
 
-/// The scopes that a quota may have. All choose among pods.
+/// The supported quota scopes. All of them select pods.
 pub(crate) const SCOPES: [&str; 6] = [
     "BestEffort",
     "CrossNamespacePodAffinity",
@@ -13,7 +13,7 @@ pub(crate) const SCOPES: [&str; 6] = [
     "PriorityClass",
     "Terminating",
 ];
-/// The resources that are counted without the prefix `count/`.
+/// Resources whose object count can be limited without the `count/` prefix.
 const COUNTED: [&str; 6] = [
     "configmaps",
     "persistentvolumeclaims",
@@ -25,21 +25,21 @@ const COUNTED: [&str; 6] = [
 
 /// What an entry of `spec.hard` limits.
 pub(crate) enum Measure {
-    /// Objects of a resource, as `jobs.batch`.
+    /// The number of objects of a resource, such as `jobs.batch`.
     Count(String),
-    /// Pods that have not ended.
+    /// The number of non-terminal pods.
     Pods,
-    /// Their `requests` or `limits` of a resource.
+    /// The sum of the pods' `requests` or `limits` for a resource.
     Compute(&'static str, String),
-    /// Claims of a class.
+    /// The number of claims of a StorageClass.
     Claims(String),
-    /// The bytes of claims: of a class, or of all.
+    /// The storage requested by the claims of one StorageClass, or by all claims.
     Storage(Option<String>),
     NodePorts,
     Balancers,
 }
 
-/// A quantity of a resource: in thousandths for CPU, else in units.
+/// Parses a quantity: CPU in millicores, everything else in whole units.
 pub(super) fn amount(resource: &str, quantity: &Value) -> Option<i64> {
     let is_cpu = matches!(resource, "cpu" | "requests.cpu" | "limits.cpu");
     let parse = if is_cpu {
@@ -92,7 +92,8 @@ impl Measure {
         }
     }
 
-    /// How much an object takes. A pod of a silent node takes nothing, so that its replacement has room.
+    /// How much of this measure an object uses. A lost pod on an unreachable node uses no pod or compute quota, so that
+    /// its replacement fits.
     pub(super) fn of(&self, object: &Object, value: &Value) -> i64 {
         let spec = &value["spec"];
         let is_idle = object
@@ -109,7 +110,7 @@ impl Measure {
             Self::Count(_) | Self::Pods | Self::Claims(_) => 1,
             Self::Compute(list, resource) => {
                 let of = |holder: &Value| amount(resource, &holder["resources"][list][resource]);
-                // A pod's own limit holds for each container, not for their sum.
+                // A pod-level limit applies to each container, not to their sum.
                 let whole = of(spec);
                 let own = whole.filter(|_| *list != "limits").unwrap_or_else(|| {
                     Requests::peak(spec, |container| of(container).or(whole).unwrap_or(0))
@@ -131,7 +132,8 @@ impl Measure {
         }
     }
 
-    /// The containers of a pod that leave out the CPU or memory that is measured.
+    /// The comma-separated names of the containers that do not specify the CPU or memory value that this measure
+    /// requires.
     pub(super) fn unsaid(&self, pod: &Value) -> Option<String> {
         let Self::Compute(list, resource) = self else {
             return None;
@@ -149,7 +151,7 @@ impl Measure {
     }
 }
 
-/// Whether a pod is in all scopes of a quota's spec.
+/// Whether a pod matches all scopes in a quota's spec.
 pub(super) fn in_scope(quota: &Value, pod: &Value) -> bool {
     let class = text(pod, "/spec/priorityClassName");
     let has = |scope: &str| match scope.trim_start_matches("Not") {

@@ -1,4 +1,4 @@
-//! The roles and bindings that every cluster has. `roles.txt` has their rules.
+//! The built-in roles and bindings. Their rules are in `roles.txt`.
 
 use serde_json::json;
 use skiff_api::{Key, Kind, json::annotation};
@@ -6,19 +6,19 @@ use skiff_api::{Key, Kind, json::annotation};
 use super::{GROUP, Rule};
 use crate::{Draft, Stamper, State, Write};
 
-/// Roles that are made of others, each with the role that it is a part of.
+/// The aggregated roles, each with the role that it is itself aggregated into.
 const AGGREGATED: [(&str, Option<&str>); 3] = [
     ("view", Some("edit")),
     ("edit", Some("admin")),
     ("admin", None),
 ];
-/// Roles, and the group that a binding of the same name gives them to.
+/// Default bindings: each role is bound to the group by a ClusterRoleBinding of the same name.
 const BOUND: [(&str, &str); 3] = [
     ("cluster-admin", "system:masters"),
     ("system:basic-user", "system:authenticated"),
     ("system:discovery", "system:authenticated"),
 ];
-/// With `false`, a role keeps the rules that an administrator gave it.
+/// If this annotation is `false`, missing default rules are not added back to the role.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
 /// The writes that add missing roles, rules and bindings.
@@ -72,7 +72,7 @@ pub fn built_in(state: &State, stamper: &mut Stamper) -> Vec<Write> {
     drafts.into_iter().filter_map(Draft::write).collect()
 }
 
-/// The label of the parts of an aggregated role.
+/// The label that aggregates a ClusterRole into `role`.
 fn label(role: &str) -> String {
     format!("{GROUP}/aggregate-to-{role}")
 }

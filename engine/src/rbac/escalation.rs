@@ -1,18 +1,20 @@
-//! Nobody grants a right that they do not hold, unless they may `escalate` or `bind` the role.
+//! Prevents privilege escalation: users may only grant permissions that they hold, unless they may `escalate` or `bind`
+//! the role.
 
 use skiff_api::{Object, Status};
 
 use super::{Action, GROUP, Policy, Rule, Subject, is_role, role_of};
 
-/// Words that one check may compare, some tens of milliseconds. A short rule can have billions of combinations.
+/// Maximum string comparisons per check, some tens of milliseconds of work. Even a short rule can expand to billions of
+/// combinations.
 const COMPARISONS_MAX: usize = 20_000_000;
-/// Rights that a refusal names.
+/// Maximum number of missing permissions listed in an error.
 const NAMED_MAX: usize = 16;
 
-/// Checks the write of a role or a binding.
+/// Checks a write of a role or a binding for privilege escalation.
 ///
 /// # Errors
-/// 403 with the rights that the writer lacks; 404 for a binding whose role does not exist.
+/// 403 listing the permissions that the writer lacks; 404 for a binding whose role does not exist.
 pub fn escalation(
     policy: &Policy,
     who: Subject<'_>,
@@ -21,7 +23,7 @@ pub fn escalation(
 ) -> Result<(), Status> {
     let (key, value) = (new.key(), new.to_value());
     let before = old.map(Object::to_value);
-    // Labels decide into which other roles a role is aggregated.
+    // Labels are compared too, because they decide which roles this one is aggregated into.
     let is_same = |before: &serde_json::Value| {
         let fields = [
             "/rules",
@@ -37,7 +39,7 @@ pub fn escalation(
         true => ("escalate", key.clone()),
         false => ("bind", role_of(&value, &key.namespace)),
     };
-    // A create names no object, so a right to escalate one role does not make it.
+    // A create request has no resource name, so `escalate` on one named role does not allow creating that role.
     let name = (verb == "bind" || old.is_some()).then_some(&*role.name);
     let exception = Action::new(verb, GROUP, role.kind.info().plural, name);
     if before.as_ref().is_some_and(is_same)
@@ -66,7 +68,7 @@ pub fn escalation(
     let held: Vec<&Rule> = policy.rules(who, &key.namespace).collect();
     match lacking(&held, &granted) {
         None => Err(forbidden(&format!(
-            "the role has too many combinations to compare; it takes the right to {verb} it"
+            "the role has too many permission combinations to check; the {verb} permission on the role is required"
         ))),
         Some(lacking) if lacking.is_empty() => Ok(()),
         Some(lacking) => Err(forbidden(&format!(
@@ -78,7 +80,7 @@ pub fn escalation(
     }
 }
 
-/// The first granted rights that are not held; `None` if there are too many to compare.
+/// The first [`NAMED_MAX`] granted permissions that are not held; `None` if there are too many to compare.
 fn lacking(held: &[&Rule], granted: &[Rule]) -> Option<Vec<String>> {
     let words: usize = held.iter().map(|rule| rule.words()).sum();
     let mut actions = granted.iter().flat_map(Rule::actions);

@@ -1,31 +1,31 @@
-//! One rule of a role, and the actions that it allows.
+//! RBAC policy rules, and matching actions against them.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use skiff_api::json::items;
 
-/// What somebody wants to do. A `*` here is a word like any other: only a `*` in a rule allows it.
+/// An action to authorize. A `*` here is literal: only a `*` in a rule matches it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Action<'a> {
-    /// `get`, `create`, `impersonate`; for a path, the HTTP method in lower case.
+    /// Such as `get`, `create` or `impersonate`. For a non-resource URL, the HTTP method in lower case.
     pub verb: &'a str,
     /// The API group; empty for the core group.
     pub group: &'a str,
-    /// The plural of a kind.
+    /// The resource's plural name.
     pub resource: &'a str,
-    /// Empty for the object itself.
+    /// The subresource; empty for the main resource.
     pub subresource: &'a str,
-    /// The object, if the request is about one.
+    /// The object's name, if the request targets a single object.
     pub name: Option<&'a str>,
-    /// A non-resource URL. With one, only the verb counts beside it.
+    /// A non-resource URL. If set, all other fields except `verb` are ignored.
     pub path: Option<&'a str>,
 }
 
 impl<'a> Action<'a> {
-    /// What only an administrator may do.
+    /// Every verb on every resource, which only a cluster administrator is allowed.
     pub const ANY: Self = Self::new("*", "*", "*", None);
 
-    /// An action on whole objects.
+    /// An action on a resource, without a subresource.
     #[must_use]
     pub const fn new(
         verb: &'a str,
@@ -53,7 +53,7 @@ impl<'a> Action<'a> {
         }
     }
 
-    /// `pods`, `pods/log`.
+    /// The resource with its subresource, such as `pods` or `pods/log`.
     #[must_use]
     pub fn full_resource(&self) -> String {
         match self.subresource {
@@ -66,7 +66,10 @@ impl<'a> Action<'a> {
 /// Kubernetes' `PolicyRule`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-#[expect(missing_docs, reason = "Kubernetes' own words")]
+#[expect(
+    missing_docs,
+    reason = "the fields are those of Kubernetes' PolicyRule"
+)]
 pub struct Rule {
     pub verbs: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -80,7 +83,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// The rules of a role. One that cannot be read allows nothing.
+    /// Parses a role's rules. Malformed rules are skipped, so they allow nothing.
     pub(crate) fn all(role: &Value) -> Vec<Self> {
         items(role, "/rules")
             .iter()
@@ -113,7 +116,7 @@ impl Rule {
             && (names.is_empty() || names.iter().any(|name| action.name == Some(name)))
     }
 
-    /// Every combination of the rule's words.
+    /// Expands the rule into every individual action that it allows.
     pub(super) fn actions(&self) -> impl Iterator<Item = Action<'_>> {
         let names = self.resource_names.iter().map(|name| Some(name.as_str()));
         let names = names.chain(self.resource_names.is_empty().then_some(None));
@@ -141,7 +144,7 @@ impl Rule {
             .flat_map(|action| self.verbs.iter().map(move |verb| Action { verb, ..action }))
     }
 
-    /// How many words the rule has.
+    /// The total number of entries in the rule's lists.
     pub(super) fn words(&self) -> usize {
         let lists = [
             &self.verbs,

@@ -287,7 +287,7 @@ fn a_role_of_billions_of_combinations_is_refused() {
         refused
             .unwrap_err()
             .message
-            .contains("too many combinations")
+            .contains("too many permission combinations")
     );
 }
 

@@ -3,17 +3,17 @@
 use serde_json::Value;
 use skiff_api::Labels;
 
-/// What a pod asks of its node's labels and name.
+/// A pod's constraints on its node's labels and name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Affinity {
-    /// `nodeSelector`: every pair must be there.
+    /// `nodeSelector`: the node must have all of these labels.
     selector: Vec<(Box<str>, Box<str>)>,
     /// Required terms, one of which must match; `None` if nothing is required.
     required: Option<Vec<Term>>,
     preferred: Vec<(i64, Term)>,
 }
 
-/// Requirements that must all hold. A term without any matches nothing, as in Kubernetes.
+/// Requirements that must all hold. An empty term matches nothing, as in Kubernetes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Term(Vec<Requirement>);
 
@@ -38,7 +38,7 @@ enum Operator {
     DoesNotExist,
     Greater,
     Less,
-    /// None that is known: nothing matches it.
+    /// An unknown operator, which matches nothing.
     Unknown,
 }
 
@@ -69,7 +69,7 @@ impl Affinity {
         }
     }
 
-    /// Reads a PersistentVolume.
+    /// Reads a PersistentVolume's node affinity.
     pub(super) fn of_volume(volume: &Value) -> Self {
         let terms = volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array();
         Self {
@@ -99,14 +99,14 @@ impl Affinity {
         }
     }
 
-    /// The values that the required terms name, for messages.
+    /// The values in the required terms, joined for messages.
     pub(super) fn named(&self) -> String {
         let all = self.required.iter().flatten().flat_map(|term| &term.0);
         let values: Vec<&str> = all.flat_map(|one| &one.values).map(AsRef::as_ref).collect();
         values.join(", ")
     }
 
-    /// Whether a node may take the pod.
+    /// Whether a node satisfies the node selector and the required affinity.
     pub(super) fn admits(&self, name: &str, labels: &Labels) -> bool {
         let selected = |(key, value): &(Box<str>, Box<str>)| labels.get(key) == Some(value);
         self.selector.iter().all(selected)
@@ -130,7 +130,7 @@ impl Term {
     fn read(term: &Value) -> Self {
         let labels = items(&term["matchExpressions"])
             .map(|entry| Requirement::read(entry, On::Label(text(&entry["key"]))));
-        // `metadata.name` is the only field that Kubernetes knows here.
+        // `metadata.name` is the only field that Kubernetes supports in `matchFields`.
         let fields = items(&term["matchFields"]).map(|entry| Requirement::read(entry, On::Name));
         Self(labels.chain(fields).collect())
     }

@@ -1,8 +1,8 @@
-//! The choice of nodes for the pods of one class.
+//! Chooses nodes for a class of pods with identical scheduling constraints.
 //!
-//! The nodes wait in heaps with the best on top. Nodes that share their domains, such as a zone,
-//! share a heap: a placement changes their counts alike, so their order stays. Only the node taken
-//! is scored again. A pod costs a look at each heap and the logarithm of the number of nodes.
+//! Candidate nodes are kept in heaps, best first. Nodes in the same topology domains (such as a zone) share a heap: a
+//! placement changes their domain counts equally, so their order holds, and only the chosen node is scored again.
+//! Placing a pod costs one peek per heap plus O(log nodes).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -16,21 +16,21 @@ use super::topology::Tally;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    /// In a heap it lacks what the shared tallies say.
+    /// Excludes the shared tallies, which are added when the tops of the heaps are compared.
     score: Score,
-    /// Its place in the order of names.
+    /// The node's position in name order, for breaking ties.
     rank: usize,
     slot: Slot,
     heap: usize,
 }
 
-/// The nodes that are left for the pods of a class.
+/// The remaining candidate nodes for a class of pods.
 pub(super) struct Choice<'a> {
     pub(super) filter: Filter<'a>,
     heaps: Vec<BinaryHeap<Reverse<Candidate>>>,
-    /// Nodes that did not fit. They may fit again when the minimum of a spread over nodes rises.
+    /// Nodes that did not fit. They are retried when the minimum count of a per-node spread constraint rises.
     rejected: Vec<Candidate>,
-    /// Pods of the same controller, by slot.
+    /// The number of pods with the same controller on each node, indexed by slot.
     sisters: Vec<i64>,
 }
 
@@ -88,7 +88,7 @@ impl<'a> Choice<'a> {
         Some(best.slot)
     }
 
-    /// Takes the best node out of the heaps whose domains admit a pod.
+    /// Removes and returns the best node among the heaps whose topology domains allow the pod.
     fn pop(&mut self) -> Option<Candidate> {
         let tops = self.heaps.iter().filter_map(|heap| Some(heap.peek()?.0));
         let best = tops

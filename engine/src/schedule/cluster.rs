@@ -1,5 +1,5 @@
-//! The nodes, the pods of each template on each of them, and the pods that wait: kept up to date by
-//! changes and never rebuilt per pod.
+//! The scheduler's cache: nodes, pod counts per template and node, and pending pods. It is updated incrementally from
+//! changes, never rebuilt per pod.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -12,33 +12,33 @@ use super::node::{Node, Presence, Slot};
 use super::queue::Queue;
 use crate::{Change, State};
 
-/// The pods with the same labels and the same demand.
+/// A group of pods with the same labels and scheduling requirements.
 #[derive(Clone, Debug)]
 pub(super) struct Template {
     pub(super) demand: Arc<Demand>,
-    /// How many of them each node has.
+    /// The number of these pods on each node.
     pub(super) counts: BTreeMap<(Slot, Presence), i64>,
-    /// How many there are, waiting ones included.
+    /// The total number of these pods, including pending ones.
     pods: usize,
 }
 
 /// The scheduler's view of the cluster.
 ///
-/// Rows of names that no Node has any more stay until the cluster is read anew; they are as few
-/// as the nodes that came and went under one leader.
+/// Rows of deleted nodes stay until the cluster is read again, so their number is limited by the node churn under one
+/// leader.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     nodes: Vec<Node>,
     slots: BTreeMap<Arc<str>, Slot>,
-    /// Every pod that has not ended, and the node on which it takes room.
+    /// Every non-terminal pod, and the node whose resources it uses.
     pods: BTreeMap<Key, (Pod, Option<Slot>)>,
     templates: BTreeMap<TemplateId, Template>,
-    /// The keys of pod labels that terms look at, and in how many templates.
+    /// The pod label keys that affinity and spread terms refer to, each with the number of templates that use it.
     label_keys: BTreeMap<Box<str>, i64>,
-    /// How many pods use a claim on a node.
+    /// The number of pods that use each claim on each node.
     claims: BTreeMap<(Key, Slot), i64>,
     pub(super) queue: Queue,
-    /// The pods in the last pass's groups of writes. A group can fail without a change to these pods.
+    /// Pods written in atomic groups by the last pass. If a group fails, no change event arrives for them.
     pub(super) unconfirmed: Vec<Key>,
 }
 
@@ -55,12 +55,12 @@ impl Cluster {
         cluster
     }
 
-    /// Takes a change in. The changes of a kind must come in order, from the state that was read on.
+    /// Applies a change. Each kind's changes must arrive in order, starting from the state that was read.
     pub fn observe(&mut self, change: &Change) {
         self.update(change.key(), change.now.as_ref(), change.revision);
     }
 
-    /// Replaces what the last pass assumed of its groups of writes by what became of them.
+    /// Replaces the last pass's assumptions about its grouped writes with the actual state.
     pub(super) fn confirm(&mut self, state: &State) {
         for key in std::mem::take(&mut self.unconfirmed) {
             self.set_pod(&key, state.get(&key));
@@ -119,7 +119,7 @@ impl Cluster {
         }
     }
 
-    /// Finds a pod's template. Only the first pod of a template is read.
+    /// Adds a pod to its template. Only the first pod of a template is parsed.
     fn join_template(&mut self, object: &Object) -> Pod {
         let id = TemplateId::of(object, |_| true);
         let template = self.templates.entry(id).or_insert_with(|| {
@@ -163,7 +163,7 @@ impl Cluster {
         })
     }
 
-    /// Counts a known pod on a node, and no longer where it was.
+    /// Accounts a known pod to a node, removing it from its previous node.
     pub(super) fn place(&mut self, pod: &Pod, slot: Slot, presence: Presence) {
         let known = self.pods.get_mut(pod.key());
         if let Some(before) = known.and_then(|(_, place)| place.replace(slot)) {
@@ -173,7 +173,7 @@ impl Cluster {
         self.count(&pod.demand, slot, presence, 1);
     }
 
-    /// Counts a pod on no node, and returns where it was.
+    /// Removes a pod from its node's accounting, and returns where it was.
     pub(super) fn unplace(&mut self, key: &Key) -> Option<(Slot, Presence)> {
         let slot = self.pods.get_mut(key)?.1.take()?;
         Some((slot, self.take_off(key, slot)?))
@@ -194,7 +194,7 @@ impl Cluster {
         }
     }
 
-    /// Whether these host ports are free on a node, and on the other nodes of its machine.
+    /// Whether these host ports are free on a node and on all other nodes of the same machine.
     pub(super) fn has_ports(&self, node: &Node, ports: &[HostPort]) -> bool {
         if ports.is_empty() {
             return true;
@@ -214,7 +214,7 @@ impl Cluster {
         self.claims.range(all).map(|((_, slot), _)| *slot)
     }
 
-    /// The same for pods that differ only in labels that no term looks at, such as an index.
+    /// A pod's scheduling class. Pods share one if they differ only in labels that no term refers to, such as an index.
     pub(super) fn class_of(&self, pod: &Pod) -> TemplateId {
         TemplateId::of(&pod.object, |key| self.label_keys.contains_key(key))
     }
@@ -223,7 +223,7 @@ impl Cluster {
         self.templates.values()
     }
 
-    /// A pod that is on a node.
+    /// A pod and its node, if it is placed.
     pub(super) fn placed(&self, key: &Key) -> Option<(Pod, Slot)> {
         let (pod, slot) = self.pods.get(key)?;
         Some((pod.clone(), (*slot)?))
@@ -233,7 +233,7 @@ impl Cluster {
         &self.nodes[slot.0]
     }
 
-    /// The node of a name, if it exists.
+    /// The slot of the named node, if that node exists.
     pub(super) fn find(&self, name: &str) -> Option<Slot> {
         self.slots
             .get(name)
@@ -241,19 +241,19 @@ impl Cluster {
             .filter(|slot| self.node(*slot).exists)
     }
 
-    /// The nodes that exist, in the order of names.
+    /// The existing nodes, in name order.
     pub(super) fn nodes(&self) -> impl Iterator<Item = (Slot, &Node)> {
         let all = self.slots.values().map(|slot| (*slot, self.node(*slot)));
         all.filter(|(_, node)| node.exists)
     }
 
-    /// The length of a table with a row for each slot.
+    /// The number of slots, for sizing tables indexed by slot.
     pub(super) const fn rows(&self) -> usize {
         self.nodes.len()
     }
 }
 
-/// Changes a count, which goes away at zero.
+/// Adds `by` to a count, and removes the entry when it reaches zero.
 pub(super) fn count<K: Ord>(counts: &mut BTreeMap<K, i64>, key: K, by: i64) {
     match counts.entry(key) {
         Entry::Vacant(entry) => {

@@ -1,22 +1,22 @@
-//! On which nodes the pod of a DaemonSet belongs, whatever else runs there.
+//! Decides on which nodes a DaemonSet's pod belongs, regardless of the other pods there.
 
 use serde_json::Value;
 use skiff_api::{Effect, Object, Toleration, json};
 
 use super::affinity::Affinity;
 
-/// How a node stands to a daemon.
+/// Whether a node should run a DaemonSet's pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Welcome {
-    /// It should have one.
+    /// The node should run the pod.
     Wanted,
-    /// It gets no new one, and keeps the one that it has.
+    /// The node keeps an existing pod, but gets no new one.
     Kept,
-    /// It should have none.
+    /// The node must not run the pod.
     Unwanted,
 }
 
-/// Judges nodes for the pods of a spec.
+/// Returns a function that classifies nodes for a DaemonSet's pod spec.
 pub(crate) fn welcome(spec: &Value) -> impl Fn(&Object) -> Welcome {
     let affinity = Affinity::read(spec);
     let tolerations: Vec<_> = json::items(spec, "/tolerations")

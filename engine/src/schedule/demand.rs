@@ -1,4 +1,4 @@
-//! What a pod asks of its node: pods that ask for the same share all filter results.
+//! A pod's scheduling requirements. Pods with the same requirements share all filter results.
 
 use std::sync::Arc;
 
@@ -10,25 +10,26 @@ use super::terms::Terms;
 use super::volumes::Claim;
 use crate::stamp::digest;
 
-/// What counts for balance when a container asks for nothing, as in Kubernetes: such pods spread.
+/// Requests assumed when scoring a pod that has none, as in Kubernetes, so that such pods are spread too.
 const CPU_ASSUMED_MILLICORES: i64 = 100;
 const MEMORY_ASSUMED_BYTES: i64 = 200 << 20;
 
-/// The taint that stands for a cordon.
+/// The taint that represents a cordoned node.
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-/// What the pods with one [`Demand`] have in common. A forged hash can confuse only pods of its own namespace.
+/// Identifies the pods that share a [`Demand`]. It includes the namespace, so a forged hash collision cannot affect
+/// other namespaces.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct TemplateId {
     labels: u64,
     constraints: u64,
     pub(super) namespace: Arc<str>,
-    /// The pods of a controller are spread over the nodes.
+    /// Included because the pods of one controller are spread across nodes.
     pub(super) controller: Option<Uid>,
 }
 
 impl TemplateId {
-    /// The id of a pod, with those of its labels whose keys count.
+    /// The ID of a pod, using only the labels whose keys pass `counts`.
     pub(super) fn of(pod: &Object, counts: impl Fn(&str) -> bool) -> Self {
         let labels = pod.meta().labels.iter().filter(|(key, _)| counts(key));
         Self {
@@ -40,7 +41,7 @@ impl TemplateId {
     }
 }
 
-/// A pod, with the demand that it shares with the others of its template.
+/// A pod, with the requirements that it shares with the other pods of its template.
 #[derive(Clone, Debug)]
 pub(super) struct Pod {
     pub(super) object: Object,
@@ -52,26 +53,26 @@ impl Pod {
         self.object.key()
     }
 
-    /// The node on which room is being made for it.
+    /// The node on which pods are being preempted for this pod.
     pub(super) fn nominated(&self) -> Option<&str> {
         self.object.pod()?.nominated.as_deref()
     }
 }
 
-/// Everything about a pod that decides on which nodes it fits, and how well.
+/// Everything about a pod that determines which nodes it fits and how they score.
 ///
-/// Each field of `spec` that is read here must be part of `PodView::constraints`.
+/// Every `spec` field read here must be covered by `PodView::constraints`.
 #[derive(Debug)]
 pub(super) struct Demand {
     pub(super) id: TemplateId,
     pub(super) labels: Labels,
-    /// The pod is for this scheduler, and no gate holds it.
+    /// Whether the pod uses this scheduler and has no scheduling gates.
     pub(super) is_ours: bool,
     pub(super) may_preempt: bool,
-    /// `spec.priority`: higher ones are placed first.
+    /// `spec.priority`. Higher priorities are scheduled first.
     pub(super) priority: i64,
     pub(super) room: Room,
-    /// What only some nodes have, by name.
+    /// Requests for extended resources, by name.
     pub(super) others: Vec<(Box<str>, i64)>,
     pub(super) ports: Vec<HostPort>,
     pub(super) affinity: Affinity,
@@ -82,21 +83,21 @@ pub(super) struct Demand {
     pub(super) group: Option<Key>,
 }
 
-/// Amounts of what a node has: asked for, taken, or there.
+/// Amounts of the standard resources, used for requests, usage and capacity alike.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Room {
     pub(super) cpu_millicores: i64,
     pub(super) memory_bytes: i64,
     pub(super) storage_bytes: i64,
     pub(super) pods: i64,
-    /// CPU as it counts for balance.
+    /// CPU as counted for scoring, with a default for pods without a request.
     pub(super) weight_millicores: i64,
-    /// Memory as it counts for balance.
+    /// Memory as counted for scoring, with a default for pods without a request.
     pub(super) weight_bytes: i64,
 }
 
 impl Room {
-    /// What one pod takes.
+    /// The resources that one pod with these requests uses.
     pub(super) fn of_pod(requests: &Requests) -> Self {
         let assumed = |asked: i64, assumed: i64| if asked == 0 { assumed } else { asked };
         Self {
@@ -137,7 +138,7 @@ impl Room {
 }
 
 impl Demand {
-    /// Reads a pod.
+    /// Reads the requirements from a pod.
     pub(super) fn read(pod: &Object) -> Self {
         let value = pod.to_value();
         let spec = &value["spec"];
@@ -161,7 +162,7 @@ impl Demand {
         }
     }
 
-    /// The first taint that keeps the pod off.
+    /// The first `NoSchedule` or `NoExecute` taint that the pod does not tolerate.
     pub(super) fn kept_off<'a>(&self, taints: &'a [Taint]) -> Option<&'a Taint> {
         taints.iter().find(|taint| match taint.effect {
             Effect::NoSchedule | Effect::NoExecute => !self.tolerates(taint),
@@ -169,7 +170,7 @@ impl Demand {
         })
     }
 
-    /// How many taints would rather have the pod elsewhere.
+    /// The number of `PreferNoSchedule` taints that the pod does not tolerate.
     pub(super) fn unwelcome(&self, taints: &[Taint]) -> usize {
         let prefer = taints
             .iter()
@@ -177,7 +178,7 @@ impl Demand {
         prefer.filter(|taint| !self.tolerates(taint)).count()
     }
 
-    /// Whether the pod may be placed on a cordoned node, as node daemons may.
+    /// Whether the pod tolerates a cordoned node, as DaemonSet pods do.
     pub(super) fn ignores_cordon(&self) -> bool {
         self.tolerates(&Taint {
             key: CORDONED.into(),

@@ -1,4 +1,4 @@
-//! Which nodes a pod fits on, and for each other one why not.
+//! The scheduler's filter step: which nodes a pod fits on, and why it does not fit the others.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -12,7 +12,7 @@ use super::verdict::{Unfit, Verdict};
 use super::volumes::Volumes;
 use crate::State;
 
-/// The state of one pass, and what is read of it once for all classes of pods.
+/// The state for one pass, with lazily computed data that all pod classes share.
 pub(super) struct Snapshot<'a> {
     pub(super) state: &'a State,
     domains: BTreeMap<Box<str>, Rc<Domains>>,
@@ -38,7 +38,8 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// All conditions for one class of pods. While it is in use, pods are placed and unplaced through it.
+/// All filters for one class of pods. While it exists, pods must be placed and unplaced through it, to keep its tallies
+/// correct.
 pub(super) struct Filter<'a> {
     state: &'a State,
     pub(super) demand: &'a Demand,
@@ -48,7 +49,7 @@ pub(super) struct Filter<'a> {
 
 impl<'a> Filter<'a> {
     /// # Errors
-    /// What the pods wait for, if a claim keeps them off all nodes.
+    /// The reason why a claim blocks these pods on all nodes.
     pub(super) fn new<'s: 'a>(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'s>,
@@ -63,7 +64,7 @@ impl<'a> Filter<'a> {
         })
     }
 
-    /// Why a node does not fit, whatever runs there.
+    /// Why a node is excluded regardless of the pods on it: cordon, taints, affinity or volumes.
     pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
         nature(node, self.demand).or_else(|| self.volumes.excludes(slot, node))
     }
@@ -77,13 +78,13 @@ impl<'a> Filter<'a> {
             && cluster.has_ports(node, &self.demand.ports)
     }
 
-    /// Why the places of other pods keep the next one off a node.
+    /// Why other pods block the next pod on a node, through volumes, pod affinity or topology spread.
     fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
         let terms = || self.tallies.iter().find_map(|tally| tally.unfit(slot));
         self.volumes.conflict(cluster, slot).or_else(terms)
     }
 
-    /// What every node says to the next pod.
+    /// The filter result of every node for the next pod.
     pub(super) fn verdicts(&self, cluster: &Cluster) -> Vec<Verdict> {
         let verdict = |(slot, node): (Slot, &Node)| {
             let mut unfit = self
@@ -100,7 +101,7 @@ impl<'a> Filter<'a> {
         cluster.nodes().map(verdict).collect()
     }
 
-    /// Counts a pod that is on no node as placed.
+    /// Accounts an unplaced pod to a node and updates the tallies.
     pub(super) fn place(
         &mut self,
         cluster: &mut Cluster,
@@ -112,7 +113,7 @@ impl<'a> Filter<'a> {
         self.count(pod, slot, presence, 1);
     }
 
-    /// Counts a pod on no node.
+    /// Removes a pod from its node and updates the tallies.
     pub(super) fn unplace(&mut self, cluster: &mut Cluster, pod: &Pod) {
         if let Some((slot, presence)) = cluster.unplace(pod.key()) {
             self.count(pod, slot, presence, -1);
@@ -127,7 +128,7 @@ impl<'a> Filter<'a> {
     }
 }
 
-/// Why a node's cordon, taints or labels keep the pod off.
+/// Why a node's cordon, taints or labels exclude the pod.
 fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
     if node.unschedulable && !demand.ignores_cordon() {
         return Some(Unfit::Unschedulable);
@@ -139,8 +140,7 @@ fn nature(node: &Node, demand: &Demand) -> Option<Unfit> {
     (!demand.affinity.admits(&node.name, &node.labels)).then_some(Unfit::Affinity)
 }
 
-/// Whether what is left of a node is enough for the pod. Called for every node and pod: no
-/// allocation.
+/// Whether the node has enough free resources for the pod. Runs for every node and pod, so it must not allocate.
 pub(super) fn has_room(node: &Node, demand: &Demand) -> bool {
     let free = node.allocatable.minus(node.used);
     let Room {
@@ -160,12 +160,12 @@ pub(super) fn has_room(node: &Node, demand: &Demand) -> bool {
             .all(|(name, amount)| *amount <= node.left_of(name))
 }
 
-/// What is not asked for fits even where too much is taken.
+/// A zero request always fits, even on an overcommitted node.
 const fn fits(wanted: i64, free: i64) -> bool {
     wanted <= 0 || wanted <= free
 }
 
-/// What a node has too little of.
+/// The host ports or resources that a node lacks for the pod.
 fn shortages(cluster: &Cluster, node: &Node, demand: &Demand) -> Vec<Unfit> {
     if !cluster.has_ports(node, &demand.ports) {
         return vec![Unfit::Ports];

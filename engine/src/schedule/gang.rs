@@ -1,4 +1,4 @@
-//! PodGroups: how many pods must be placed at once, and the status that tells how it went.
+//! Gang scheduling: how many pods of a PodGroup must be placed at once, and the PodGroup's status.
 
 use skiff_api::json::int;
 use skiff_api::{Key, Millis, Object, Phase};
@@ -9,10 +9,10 @@ use super::node::Presence;
 use crate::plan::condition::{self, Condition};
 use crate::{Draft, State, Write};
 
-/// The condition of a PodGroup. Once it is true, it stays so.
+/// The PodGroup condition set by the scheduler. Once true, it never changes.
 pub(crate) const GROUP_SCHEDULED: &str = "PodGroupInitiallyScheduled";
 
-/// A PodGroup with waiting pods.
+/// A PodGroup with pending pods.
 pub(super) struct Gang<'a> {
     object: &'a Object,
     /// How many more pods must be placed at once; 0 under the basic policy.
@@ -20,7 +20,7 @@ pub(super) struct Gang<'a> {
 }
 
 impl<'a> Gang<'a> {
-    /// Reads the group of a waiting member.
+    /// Reads the PodGroup of a pending member.
     ///
     /// # Errors
     /// The group does not exist.
@@ -39,7 +39,7 @@ impl<'a> Gang<'a> {
             .flat_map(|template| &template.counts)
             .filter_map(|((_, presence), pods)| (*presence == Presence::Bound).then_some(pods))
             .sum();
-        // Without these, the last pods of a Job would wait for members that never come.
+        // Count succeeded pods as members, or a Job's last pods would wait forever for a full gang.
         let succeeded = member
             .id
             .controller
@@ -54,22 +54,22 @@ impl<'a> Gang<'a> {
         })
     }
 
-    /// Says that the gang waits, and `why`.
+    /// The message for a gang that cannot be scheduled, ending in `why`.
     pub(super) fn waits(&self, why: &str) -> String {
         let name = &self.object.key().name;
         format!(
-            "podgroup {name:?} needs {} pod(s) placed at once, {why}",
+            "podgroup {name:?} needs {} pod(s) scheduled at once, {why}",
             self.needed
         )
     }
 
-    /// The write that goes with the bindings. It conflicts if the group was changed.
+    /// The PodGroup write to group with the bindings. It conflicts if the PodGroup has changed.
     pub(super) fn scheduled(&self, now: Millis) -> Write {
-        self.report("True", "Scheduled", "Enough pods were placed.", now)
+        self.report("True", "Scheduled", "Enough pods were scheduled.", now)
             .unwrap_or_else(|| Write::unchanged(self.object))
     }
 
-    /// The write that says why the group waits, if that is news.
+    /// The write that reports why the group is unschedulable, unless its status needs no change.
     pub(super) fn unschedulable(&self, why: &str, now: Millis) -> Option<Write> {
         self.report("False", "Unschedulable", why, now)
     }

@@ -1,4 +1,4 @@
-//! What the scheduler knows of one node: what it offers, and which pods take what.
+//! The scheduler's record of one node: its allocatable resources and the pods that use them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,38 +8,38 @@ use skiff_api::{Effect, HostPort, Key, Labels, NOT_READY, Object, Taint, UNREACH
 use super::demand::{Pod, Room};
 use super::offer::offered;
 
-/// Where a node stands in the cluster's table.
+/// A node's index in the cluster's node table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Slot(pub(super) usize);
 
-/// In which way a pod takes room on a node.
+/// The state in which a pod uses a node's resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Presence {
     Bound,
-    /// It is bound, and being deleted.
+    /// The pod is bound and is being deleted.
     Terminating,
-    /// It is not bound, but the room is held for it. Only during a pass.
+    /// The pod is not bound, but resources are reserved for it. Only used during a pass.
     Nominated,
 }
 
-/// A row of the cluster's table.
+/// A row of the cluster's node table.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Node {
     pub(super) name: Arc<str>,
-    /// Pods may be bound to a name that no Node has, or has any more.
+    /// Whether the Node object exists. Pods can be bound to a name without one.
     pub(super) exists: bool,
     pub(super) unschedulable: bool,
     pub(super) taints: Vec<Taint>,
     pub(super) labels: Labels,
     pub(super) allocatable: Room,
-    /// What it offers that only some nodes have.
+    /// Allocatable extended resources, by name.
     pub(super) others: BTreeMap<Box<str>, i64>,
     pub(super) used: Room,
     pub(super) pods: Vec<(Pod, Presence)>,
 }
 
 impl Node {
-    /// Takes in the Node object.
+    /// Updates the row from the Node object; `None` if it was deleted.
     pub(super) fn set(&mut self, now: Option<&Object>) {
         self.exists = now.is_some();
         let Some(object) = now else { return };
@@ -63,19 +63,19 @@ impl Node {
     pub(super) fn remove(&mut self, key: &Key) -> Option<(Pod, Presence)> {
         let at = self.pods.iter().rposition(|(pod, _)| pod.key() == key)?;
         let removed = self.pods.swap_remove(at);
-        // Summed anew, since a sum that was saturated cannot be subtracted from.
+        // Recompute the sum, because subtracting from a saturated sum would be wrong.
         let rooms = self.pods.iter().map(|(pod, _)| pod.demand.room);
         self.used = rooms.fold(Room::default(), Room::plus);
         Some(removed)
     }
 
-    /// Whether one of these host ports is taken.
+    /// Whether any of these host ports is in use.
     pub(super) fn takes_any(&self, ports: &[HostPort]) -> bool {
         let mut taken = self.pods.iter().flat_map(|(pod, _)| &pod.demand.ports);
         taken.any(|taken| ports.iter().any(|port| taken.collides_with(port)))
     }
 
-    /// How much is left of something that only some nodes have.
+    /// The unallocated amount of an extended resource.
     pub(super) fn left_of(&self, resource: &str) -> i64 {
         let Some(all) = self.others.get(resource) else {
             return 0;
@@ -87,7 +87,7 @@ impl Node {
     }
 }
 
-/// The taint of a node that is not ready; it is taken as read before somebody writes it.
+/// The taint to assume for a not-ready node until the node controller has written one.
 fn not_ready(taints: &[Taint]) -> Option<Taint> {
     let told = taints
         .iter()

@@ -1,22 +1,22 @@
-//! What a node offers to pods, by its status.
+//! Reads a node's allocatable resources from its status.
 
 use serde_json::Value;
 use skiff_api::quantity;
 
 use super::demand::Room;
 
-/// Kubernetes' default of a node's largest number of pods.
+/// Kubernetes' default for the maximum number of pods on a node.
 const PODS_DEFAULT: i64 = 110;
 
-/// What a node gives to pods.
+/// A node's allocatable resources.
 pub(super) struct Offer {
-    /// What every node has.
+    /// The standard resources.
     pub(super) room: Room,
-    /// What only some have, by name.
+    /// Extended resources, by name.
     pub(super) others: Vec<(Box<str>, i64)>,
 }
 
-/// Reads a node's `allocatable`; its capacity if it does not say.
+/// Reads a node's `allocatable`, falling back to its `capacity`.
 pub(super) fn offered(status: &Value) -> Offer {
     let list = if status["allocatable"].is_object() {
         "allocatable"
@@ -24,7 +24,7 @@ pub(super) fn offered(status: &Value) -> Offer {
         "capacity"
     };
     let mut room = Room {
-        // A node that does not report its disk is not limited by it.
+        // If the node does not report its ephemeral storage, treat it as unlimited.
         storage_bytes: i64::MAX,
         pods: PODS_DEFAULT,
         ..Room::default()

@@ -1,7 +1,7 @@
-//! One pass over a batch of waiting pods, from the highest priority to the lowest.
+//! One scheduling pass over a batch of pending pods, from the highest priority to the lowest.
 //!
-//! A class is pods that ask for the same. A unit is one class, or all classes of a PodGroup. The
-//! pods of a unit are placed, then bound if they are enough; for the rest, room is made if possible.
+//! A class is a set of pods with the same requirements. A unit is one class, or all classes of a PodGroup. A unit's
+//! pods are placed tentatively, and bound if enough of them fit. Preemption is tried for the rest.
 
 mod commit;
 
@@ -24,26 +24,26 @@ use super::verdict::unavailable;
 use super::writes::Decisions;
 use crate::{Stamper, State};
 
-/// After so many victims, further pods wait for the next pass: each search looks at all nodes.
+/// Victims per pass after which further preemptions are postponed, because each search visits all nodes.
 const VICTIMS_MAX: usize = 64;
 
-/// Pods that ask for the same and have no node yet.
+/// Pending pods with the same requirements.
 #[derive(Default)]
 struct Class {
     pods: Vec<Pod>,
-    /// Why they fit nowhere.
+    /// Why the pods fit no node.
     why: Rc<str>,
 }
 
-/// A pod that has found a node.
+/// A pod and the node chosen for it.
 struct Placement {
     pod: Pod,
     slot: Slot,
-    /// Its claims that wait for a selected node.
+    /// The pod's claims that still need a selected node.
     claims: Vec<Object>,
 }
 
-/// A pod for which room is held, and why it cannot be bound yet.
+/// A pod with resources reserved on a node, and why it cannot be bound yet.
 struct Nomination {
     pod: Pod,
     slot: Slot,
@@ -55,22 +55,23 @@ struct Pass<'a> {
     snapshot: Snapshot<'a>,
     stamper: &'a mut Stamper,
     decisions: Decisions,
-    /// The pods whose room is held until the pass ends.
+    /// Nominated pods, whose resources stay reserved until the pass ends.
     held: Vec<Key>,
     /// The claims whose node was selected in this pass.
     selected: BTreeSet<Key>,
     victims: usize,
     /// The disruption budgets that this pass writes to.
     charged: BTreeSet<Key>,
-    /// A group of writes will be refused, since it is the second for one budget. Nothing may be decided on top of it.
+    /// Set when a write group is certain to conflict, being the second for the same budget. No further decisions may
+    /// build on it.
     has_conflict: bool,
 }
 
 impl Cluster {
-    /// Places about `most` of the waiting pods; `None` if no pod is worth a try.
+    /// Schedules about `most` pending pods. Returns `None` if no pod needs an attempt.
     ///
-    /// Placed pods count as placed from now on. The state of the next call must have the outcome of
-    /// the writes. If their fate is unknown, read the cluster anew.
+    /// Placed pods are assumed to be bound from now on, so the state passed to the next call must include the outcome
+    /// of the writes. If that outcome is unknown, read the cluster again.
     pub fn schedule(
         &mut self,
         state: &State,
@@ -103,7 +104,8 @@ impl Cluster {
                 pods(&unit).for_each(|pod| pass.cluster.queue.add(pod.clone()));
                 continue;
             }
-            // Room is held against equal and lower priorities only, and not against the pod itself.
+            // A nomination only reserves resources against equal and lower priorities, and not against the nominated
+            // pod itself.
             let lowest = priority(&unit);
             while let Some((pod, slot)) = nominated.pop_if(|(pod, _)| pod.demand.priority >= lowest)
             {
@@ -121,7 +123,7 @@ impl Cluster {
     }
 }
 
-/// Sorts a batch into units: by priority, then by the age of the first pod of each.
+/// Groups a batch into units, ordered by priority and then by the age of each unit's first pod.
 fn units(cluster: &Cluster, batch: Vec<Pod>) -> Vec<Vec<Class>> {
     let mut units: Vec<Vec<Class>> = Vec::new();
     let (mut classes, mut groups) = (BTreeMap::new(), BTreeMap::new());
@@ -143,7 +145,7 @@ fn pods(unit: &[Class]) -> impl Iterator<Item = &Pod> {
     unit.iter().flat_map(|class| &class.pods)
 }
 
-/// The priority of a unit is that of its lowest pod.
+/// A unit's priority is the lowest priority among its pods.
 fn priority(unit: &[Class]) -> i64 {
     pods(unit).map(|pod| pod.demand.priority).min().unwrap_or(0)
 }
@@ -171,14 +173,14 @@ impl Pass<'_> {
 
     fn schedule_gang(&mut self, mut unit: Vec<Class>, gang: &Gang<'_>) {
         if pods(&unit).count() < gang.needed {
-            let why = gang.waits("and waits for more to be created");
+            let why = gang.waits("but not enough have been created yet");
             self.report(gang, &why);
             return self.refuse(pods(&unit), &why);
         }
         let mut placed = self.place(&mut unit);
         if placed.len() >= gang.needed.max(1) {
             if gang.needed == 0 {
-                // Only the first pod has to go with the group's status.
+                // No minimum is left, so only the first binding is grouped with the PodGroup's status.
                 self.bind_each(placed.split_off(1));
             }
             self.bind_together(&placed, Some(gang));
@@ -186,7 +188,7 @@ impl Pass<'_> {
         }
         for class in unit.iter_mut().filter(|_| gang.needed > 0) {
             class.why = gang
-                .waits(&format!("and {} fit: {}", placed.len(), class.why))
+                .waits(&format!("but only {} fit: {}", placed.len(), class.why))
                 .into();
         }
         let why = unit
@@ -217,14 +219,14 @@ impl Pass<'_> {
                 }
             }
             unit.retain(|class| !class.pods.is_empty());
-            // A class of a gang may have an affinity to a later one.
+            // Repeat while there is progress: one class of a gang may have an affinity to a later one.
             if classes == 1 || placed.len() == before {
                 return placed;
             }
         }
     }
 
-    /// Moves the pods that fit to `placed`. The error says why the rest fit nowhere.
+    /// Moves the pods that fit to `placed`. The error explains why the rest fit no node.
     fn place_class(
         &mut self,
         pods: &mut Vec<Pod>,
@@ -261,7 +263,8 @@ impl Pass<'_> {
         Err(unavailable(&choice.filter.verdicts(cluster)))
     }
 
-    /// Makes room for the pods of a unit, if at least `needed` have a node then. Refuses the rest.
+    /// Preempts for a unit's pods, provided that at least `needed` of them get a node. Reports the rest as
+    /// unschedulable.
     fn preempt(&mut self, unit: Vec<Class>, mut nominations: Vec<Nomination>, needed: usize) {
         let mut preemption = Preemption::new(self.snapshot.state);
         let mut postponed = Vec::new();
@@ -298,7 +301,7 @@ impl Pass<'_> {
         } else {
             self.nominate(nominations, preemption);
         }
-        // After a pass without evictions the next one would get no further.
+        // If this pass evicted nothing, an immediate retry would get no further, so park the pods.
         let wait = if self.victims > 0 {
             Queue::add
         } else {

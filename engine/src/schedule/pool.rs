@@ -1,4 +1,5 @@
-//! Available volumes and unbound claims, for classes without a provisioner. No volume is promised twice.
+//! Matches unbound claims to available volumes, for StorageClasses without a provisioner. Never assigns one volume to
+//! two claims.
 
 use serde_json::Value;
 use skiff_api::json::{annotation, text, texts};
@@ -17,7 +18,7 @@ struct Storage {
     bytes: i64,
 }
 
-/// Both lists have the smallest first.
+/// Available volumes and unbound claims, each sorted by ascending size.
 pub(super) struct Pool {
     volumes: Vec<(Affinity, Storage)>,
     claims: Vec<Storage>,
@@ -47,7 +48,8 @@ impl Pool {
         }
     }
 
-    /// The nodes that lack a volume for one of these claims, sorted. Claims that have a node come first.
+    /// The sorted slots of the nodes that lack a volume for one of the `wanted` claims. Other claims that already have
+    /// a node get their volumes first.
     pub(super) fn unserved(&self, cluster: &Cluster, wanted: &[Key]) -> Vec<Slot> {
         let (own, others): (Vec<_>, Vec<_>) = self
             .claims
@@ -70,7 +72,7 @@ impl Pool {
         slots
     }
 
-    /// Marks the smallest volume that serves a claim on a node; `false` if there is none.
+    /// Reserves the smallest volume that satisfies a claim on a node. Returns false if there is none.
     fn promise(&self, claim: &Storage, node: &Node, promised: &mut [bool]) -> bool {
         for ((affinity, volume), is_promised) in self.volumes.iter().zip(promised) {
             if !*is_promised && affinity.admits(&node.name, &node.labels) && serves(volume, claim) {

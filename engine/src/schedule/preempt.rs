@@ -1,7 +1,7 @@
-//! Finds the node on which the lowest and fewest pods have to go for a pod that fits nowhere.
+//! Preemption: for a pod that fits no node, finds the node where the fewest and lowest-priority pods must be evicted.
 //!
-//! A victim always has a lower priority, and its eviction keeps every disruption budget. Pods of a
-//! lower priority that are terminating cost nothing, so a pod that waits for its victims takes no more.
+//! A victim always has a lower priority, and no eviction violates a disruption budget. Lower-priority pods that are
+//! already terminating cost nothing, so a pod that is waiting for its victims evicts no more.
 
 use std::cmp::Reverse;
 
@@ -12,15 +12,15 @@ use super::node::{Presence, Slot};
 use crate::State;
 use crate::budget::{Budgets, Exhausted};
 
-/// The highest priority among victims, their number, and the sum of their priorities; the smallest is the best.
+/// The victims' highest priority, their number, and the sum of their priorities. Lower is better.
 type Cost = (Option<i64>, usize, i64);
 
 /// The evictions for one class of pods, or for one gang.
 pub(super) struct Preemption<'a> {
     pub(super) budgets: Budgets<'a>,
-    /// They count as terminating in the cluster.
+    /// The chosen victims, already accounted as terminating in the cluster.
     pub(super) victims: Vec<(Pod, Slot)>,
-    /// A budget without which there would have been room.
+    /// A disruption budget that blocked an otherwise possible preemption.
     pub(super) obstacle: Option<Exhausted>,
 }
 
@@ -45,7 +45,7 @@ impl<'a> Preemption<'a> {
         }
     }
 
-    /// Makes room for a pod, and holds it.
+    /// Chooses a node and victims for a pod, and reserves the resources for it.
     pub(super) fn nominate(
         &mut self,
         cluster: &mut Cluster,
@@ -90,8 +90,8 @@ impl<'a> Preemption<'a> {
         Some(slot)
     }
 
-    /// Takes all lower pods off a node, and puts back each that leaves the pod its room. The rest
-    /// are the victims. The cluster is left as it was.
+    /// Finds the victims on one node: removes all lower-priority pods, then puts back each one with which the pod still
+    /// fits. Leaves the cluster unchanged.
     fn victims_on(
         &mut self,
         cluster: &mut Cluster,
@@ -121,7 +121,8 @@ impl<'a> Preemption<'a> {
         victims
     }
 
-    /// First the pods that budgets protect, then higher ones, then smaller ones, then older ones.
+    /// The order in which pods are spared: those protected by a budget first, then by higher priority, smaller size and
+    /// greater age.
     fn in_order_of_reprieve(&mut self, lower: &[(Pod, Presence)]) -> Vec<Pod> {
         let bound = lower
             .iter()
@@ -156,7 +157,8 @@ fn lower<'a>(
     all.filter(|(pod, presence)| *presence != Presence::Nominated && outranks(demand, &pod.demand))
 }
 
-/// A bound that spares the trial on most nodes; `None` if no room can be had there.
+/// A lower bound on the cost of preempting on a node, which avoids the full search on most nodes. `None` if preemption
+/// cannot help there.
 fn least_cost(cluster: &Cluster, filter: &Filter<'_>, slot: Slot) -> Option<Cost> {
     if filter.fits(cluster, slot) {
         return Some(cost(&[]));

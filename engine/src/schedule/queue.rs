@@ -1,4 +1,5 @@
-//! The pods that wait, by priority and then by age. A refused pod is parked until a change may help it.
+//! The queue of pending pods, ordered by priority and then by age. An unschedulable pod is parked until a change might
+//! let it fit.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,17 +11,17 @@ use super::demand::Pod;
 type Rank = (Reverse<i64>, Millis, Key);
 type Line = BTreeMap<Rank, Pod>;
 
-/// Each waiting pod is in one line, or in the batch of the running pass.
+/// Each pending pod is in exactly one of these sub-queues, or in the batch of the running pass.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
-    /// Not tried since they were created or changed.
+    /// Pods not tried since they were created or changed.
     fresh: Line,
-    /// Woken. The line is refilled only when it is empty, so that every parked pod gets its turn.
+    /// Parked pods that are due for a retry. Refilled only when empty, so that no parked pod starves.
     retries: Line,
-    /// Part of every batch, since a pass holds their room.
+    /// Nominated pods. They are in every batch, because each pass must reserve their resources.
     nominated: Line,
     parked: Parked,
-    /// Parked pods that the placement of another pod may help.
+    /// Parked pods that may fit once another pod is placed.
     dependents: Parked,
 }
 
@@ -31,7 +32,7 @@ struct Parked {
 }
 
 impl Queue {
-    /// Adds a pod that is to be tried.
+    /// Queues a pod for a scheduling attempt.
     pub(super) fn add(&mut self, pod: Pod) {
         if pod.nominated().is_some() {
             self.wake_dependents();
@@ -41,7 +42,7 @@ impl Queue {
         }
     }
 
-    /// Adds a pod that was refused.
+    /// Parks an unschedulable pod.
     pub(super) fn park(&mut self, pod: Pod) {
         let line = if pod.nominated().is_some() {
             &mut self.nominated
@@ -60,18 +61,19 @@ impl Queue {
         }
     }
 
-    /// Something has changed that may let any pod fit.
+    /// Marks all parked pods for a retry, after a change that might let any of them fit.
     pub(super) const fn wake_all(&mut self) {
         self.parked.is_woken = true;
         self.wake_dependents();
     }
 
-    /// A pod was placed.
+    /// Marks the pods that depend on other pods for a retry, after a pod was placed.
     pub(super) const fn wake_dependents(&mut self) {
         self.dependents.is_woken = true;
     }
 
-    /// Takes out up to `most` fresh pods and as many woken ones, all nominated ones, and the rest of their groups.
+    /// Removes the next batch: up to `most` fresh pods and `most` retries, all nominated pods, and all other members of
+    /// their PodGroups.
     pub(super) fn batch(&mut self, most: usize) -> Vec<Pod> {
         let is_woken = self.dependents.is_woken;
         if self.retries.is_empty() {

@@ -1,7 +1,7 @@
-//! Moves pods to a node that has just joined, for Deployments that ask for it.
+//! Moves pods to a newly joined node, for Deployments that opt in.
 //!
-//! A move is an eviction, within the disruption budgets. It is made only if the scheduler would put
-//! the replacement on a new node, and the Deployment is spread more evenly then. So moves come to an end.
+//! A move is an eviction that respects disruption budgets. It only happens if the scheduler would put the replacement
+//! on a new node and the Deployment would be spread more evenly, so rebalancing always terminates.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -22,16 +22,16 @@ use crate::budget::Budgets;
 use crate::plan::{Controller, Plan};
 use crate::{Stamper, State, Write, event};
 
-/// The annotation of a Deployment whose pods may be moved, if it is `true`.
+/// A Deployment opts in by setting this annotation to `true`.
 const WANTED: &str = "skiff.io/rebalance";
-/// For how long after its creation a node gets pods this way.
+/// How long after its creation a node counts as new.
 const WINDOW: Duration = Duration::from_secs(600);
-/// The time between two moves in the whole cluster.
+/// Minimum interval between two moves, cluster-wide.
 const PAUSE: Duration = Duration::from_secs(10);
-/// The fullest nodes of a Deployment from which a move is tried: each try looks at all nodes.
+/// How many of a Deployment's fullest nodes are tried as the source of a move. Each try visits all nodes.
 const TRIES_MAX: usize = 8;
 
-/// Its one key stands for the cluster.
+/// The rebalancing controller. It has a single key for the whole cluster.
 pub(crate) const REBALANCE: Controller = Controller {
     name: "rebalance",
     wakes: |_, change| {
@@ -70,7 +70,8 @@ fn plan(state: &State, _: &Key, stamper: &mut Stamper) -> Plan {
     plan
 }
 
-/// The replacement of a pod whose template names a node would come back to that node.
+/// Whether the Deployment opts in. Templates with `nodeName` are excluded, because the replacement would return to the
+/// same node.
 fn is_willing(deployment: &Value) -> bool {
     annotation(deployment, WANTED) == "true"
         && text(deployment, "/spec/template/spec/nodeName").is_empty()
@@ -80,7 +81,7 @@ fn is_new(node: &Object, now: Millis) -> bool {
     now.since(node.meta().created) < WINDOW
 }
 
-/// The pods of a Deployment that have not ended.
+/// The non-terminal pods of a Deployment.
 fn pods<'a>(state: &'a State, deployment: &'a Object) -> impl Iterator<Item = &'a Object> {
     state
         .owned_by(&deployment.meta().uid)
@@ -157,7 +158,7 @@ fn move_one(
     })
 }
 
-/// Where the scheduler would put a pod's replacement. The cluster is left as it was.
+/// The node on which the scheduler would put a pod's replacement. Leaves the cluster unchanged.
 fn destination(state: &State, cluster: &mut Cluster, pod: &Pod, from: Slot) -> Option<Slot> {
     cluster.unplace(pod.key());
     let filter = Filter::new(cluster, &mut Snapshot::new(state), &pod.demand, When::Now);

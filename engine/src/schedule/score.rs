@@ -1,4 +1,4 @@
-//! How well a fitting node suits a pod.
+//! The scheduler's scoring step: ranks the nodes that a pod fits on.
 
 use std::cmp::Reverse;
 
@@ -6,10 +6,10 @@ use super::demand::Demand;
 use super::node::{Node, Slot};
 use super::topology::Tally;
 
-/// A node's suitability; the smallest is the best.
+/// A node's score; lower is better.
 ///
-/// What the pod prefers counts first, then its preferred spread, then that pods of one controller
-/// do not sit together, then that nodes fill evenly.
+/// Compared in this order: the pod's preferred affinities, `PreferNoSchedule` taints, preferred topology spread, the
+/// number of pods of the same controller, and resource usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
     preference: Reverse<i64>,
@@ -20,12 +20,12 @@ pub(super) struct Score {
 }
 
 impl Score {
-    /// The score of a node that has `sisters` pods of the same controller.
+    /// The score of a node that already has `sisters` pods of the same controller.
     pub(super) fn of(node: &Node, demand: &Demand, sisters: i64) -> Self {
         let used = node.used.plus(demand.room);
         let all = node.allocatable;
         let share = |used: i64, all: i64| used.saturating_mul(500_000) / all.max(1);
-        // Bytes are counted in MiB here, so that their product with the scale stays in range.
+        // Memory is counted in MiB here, so that scaling it does not overflow.
         let memory = share(used.weight_bytes >> 20, all.memory_bytes >> 20);
         Self {
             preference: Reverse(demand.affinity.preference(&node.name, &node.labels)),
@@ -37,7 +37,7 @@ impl Score {
         }
     }
 
-    /// Adds what a rule about other pods says of the node.
+    /// Adds the score from one pod affinity or spread rule.
     pub(super) fn with(mut self, tally: &Tally<'_>, slot: Slot) -> Self {
         let (preference, crowding) = tally.score(slot);
         self.preference.0 += preference;

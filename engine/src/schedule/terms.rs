@@ -1,4 +1,4 @@
-//! Where a pod wants to be among other pods: affinity, anti-affinity and topology spread, as data.
+//! A pod's parsed pod affinity, anti-affinity and topology spread terms.
 
 use std::collections::BTreeSet;
 
@@ -14,20 +14,21 @@ use crate::State;
 pub(super) struct Terms {
     pub(super) affinity: Vec<Term>,
     pub(super) anti_affinity: Vec<Term>,
-    /// With weights, which are negative for anti-affinity.
+    /// Preferred terms with their weights, which are negative for anti-affinity.
     pub(super) preferred: Vec<(i64, Term)>,
     pub(super) spread: Vec<Spread>,
-    /// The keys of all pod labels that the terms look at.
+    /// All pod label keys that the terms refer to.
     pub(super) label_keys: BTreeSet<Box<str>>,
 }
 
-/// A selection of pods, and the node label whose values are the domains.
+/// A pod selector, and the node label whose values define the topology domains.
 #[derive(Debug)]
 pub(super) struct Term {
     pub(super) topology_key: Box<str>,
     /// `None` selects no pod.
     selector: Option<LabelSelector>,
-    /// `matchLabelKeys` and `mismatchLabelKeys`: key, the pod's own value, and whether it must be equal.
+    /// `matchLabelKeys` and `mismatchLabelKeys`, as (key, this pod's value, whether other pods must have the same
+    /// value).
     own_labels: Vec<(Box<str>, Box<str>, bool)>,
     namespaces: Vec<Box<str>>,
     namespace_selector: Option<LabelSelector>,
@@ -80,7 +81,8 @@ impl Terms {
         terms
     }
 
-    /// The weights that a placed pod has for later ones. Required affinity weighs 1, as in Kubernetes.
+    /// The weighted terms with which this pod, once placed, attracts or repels later pods. Required affinity has weight
+    /// 1, as in Kubernetes.
     pub(super) fn attractions(&self) -> impl Iterator<Item = (i64, &Term)> {
         self.preferences()
             .chain(self.affinity.iter().map(|term| (1, term)))
@@ -119,7 +121,7 @@ impl Term {
         }
     }
 
-    /// Whether the pods of a template are selected.
+    /// Whether this term selects the pods of a template.
     pub(super) fn selects(&self, state: &State, pods: &Demand) -> bool {
         let (labels, mut own) = (&pods.labels, self.own_labels.iter());
         self.selector

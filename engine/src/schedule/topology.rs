@@ -1,6 +1,6 @@
-//! Counts of pods per domain, for the terms of one class of pods and for the terms of others that select it.
+//! Counts matching pods per topology domain, both for one class's own terms and for other pods' terms that select it.
 //!
-//! They are summed from the counts that the cluster keeps per template and node; no pod is looked at.
+//! The counts are summed from the cluster's per-template, per-node counts; individual pods are never visited.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,27 +13,27 @@ use super::terms::{Spread, Term};
 use super::verdict::Unfit;
 use crate::State;
 
-/// What a pod in a domain costs under a preferred spread with a `maxSkew` of 1.
+/// The score penalty per pod in a domain, for a preferred spread with a `maxSkew` of 1.
 const CROWDING: i64 = 1 << 10;
-/// What a node without the label of a preferred spread costs: more than any domain.
+/// The penalty for a node that lacks a preferred spread's topology label. Higher than that of any domain.
 const UNLABELLED: i64 = 1 << 40;
 
-/// When the pod is to run.
+/// Whether the pod is evaluated for binding now or for running after a preemption.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
-    /// Nominated pods keep it away, but do not satisfy its affinity.
+    /// Nominated pods count against the pod's anti-affinity, but do not satisfy its affinity.
     Now,
-    /// After a preemption, when nominated pods are bound.
+    /// After a preemption: nominated pods count as bound.
     Later,
 }
 
-/// The values of a node label, numbered.
+/// The topology domains of one node label: its distinct values, numbered.
 #[derive(Clone)]
 pub(super) struct Domains {
-    /// By slot.
+    /// Each node's domain, indexed by slot.
     of: Vec<Option<usize>>,
     len: usize,
-    /// Some domain has several nodes.
+    /// Whether any domain has more than one node.
     are_shared: bool,
 }
 
@@ -55,7 +55,7 @@ impl Domains {
     }
 }
 
-/// What is counted, and what follows from the count.
+/// A rule that depends on the number of matching pods per domain.
 enum Rule<'a> {
     Affinity(&'a Term),
     AntiAffinity(&'a Term),
@@ -133,22 +133,23 @@ impl<'a> Rule<'a> {
     }
 }
 
-/// One rule with its counts.
+/// One rule with its pod counts per domain.
 pub(super) struct Tally<'a> {
     rule: Rule<'a>,
     when: When,
     domains: Rc<Domains>,
-    /// By domain.
+    /// The counts, indexed by domain.
     counts: Vec<i64>,
     total: i64,
-    /// What a pod of the class itself adds.
+    /// How much placing one pod of this class adds to its domain's count.
     own: i64,
-    /// How many domains have each count. Empty if the minimum is not needed, or is 0 by `minDomains`.
+    /// The number of domains with each count, for finding the minimum. Empty if the minimum is not needed, or is 0
+    /// because of `minDomains`.
     histogram: BTreeMap<i64, i64>,
 }
 
 impl<'a> Tally<'a> {
-    /// Counts for every rule that concerns a class of pods.
+    /// Builds the tallies for all rules that affect a class of pods.
     pub(super) fn all(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'_>,
@@ -184,7 +185,7 @@ impl<'a> Tally<'a> {
             .collect()
     }
 
-    /// Leaves out the nodes that a spread does not count, and begins the histogram.
+    /// Excludes the nodes that a spread constraint ignores, and initializes the histogram.
     fn keep_eligible(
         &mut self,
         cluster: &Cluster,
@@ -252,13 +253,13 @@ impl<'a> Tally<'a> {
         self.histogram.keys().next().copied().unwrap_or(0)
     }
 
-    /// Why the rule keeps the next pod off a node.
+    /// Why this rule excludes a node for the next pod, if it does.
     pub(super) fn unfit(&self, slot: Slot) -> Option<Unfit> {
         let pods = self.domain(slot).map(|domain| self.counts[domain]);
         let has_pods = pods.is_some_and(|pods| pods > 0);
         match self.rule {
             Rule::Affinity(_) => {
-                // Pods that want each other could never start without a first one.
+                // The first pod of a class with affinity to itself may go anywhere, or none could ever start.
                 let is_first = self.total == 0 && self.own > 0 && pods.is_some();
                 (!has_pods && !is_first).then_some(Unfit::PodAffinity)
             }
@@ -274,7 +275,7 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// How much the rule prefers a node, and how crowded it finds the node's domain.
+    /// This rule's preference score and crowding penalty for a node.
     pub(super) fn score(&self, slot: Slot) -> (i64, i64) {
         let pods = self.domain(slot).map(|domain| self.counts[domain]);
         match self.rule {

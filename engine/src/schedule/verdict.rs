@@ -1,58 +1,57 @@
-//! Why a node does not fit a pod: as data, and in the words that users of kubectl
-//! know.
+//! Why a pod does not fit a node, as data and in Kubernetes' wording.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// One reason for which a node does not fit.
+/// One reason why a pod does not fit a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unfit {
-    /// It is cordoned.
+    /// The node is cordoned.
     Unschedulable,
-    /// It has a taint that the pod does not tolerate.
+    /// The node has a taint that the pod does not tolerate.
     Taint {
         /// The taint's key.
         key: Box<str>,
         /// The taint's value.
         value: Box<str>,
     },
-    /// It is not what the pod's node selector or required node affinity asks for.
+    /// The node does not match the pod's node selector or required node affinity.
     Affinity,
-    /// Another pod has a host port that the pod needs.
+    /// Another pod uses a host port that the pod needs.
     Ports,
-    /// Too little of a resource is left.
+    /// The node has too little of a resource left.
     Insufficient {
-        /// `cpu`, `memory`, `ephemeral-storage`, `nvidia.com/gpu`.
+        /// The resource, such as `cpu`, `memory`, `ephemeral-storage` or `nvidia.com/gpu`.
         resource: Box<str>,
-        /// What the pod asks for: millicores or bytes.
+        /// The pod's request, in millicores, bytes or units.
         wanted: i64,
-        /// What the node has left.
+        /// The amount that is free on the node.
         free: i64,
     },
-    /// It runs as many pods as it may.
+    /// The node already runs its maximum number of pods.
     TooManyPods,
-    /// Its domain has no pod that the pod must be near.
+    /// The node's topology domain has no pod that satisfies the pod's required affinity.
     PodAffinity,
-    /// Its domain has a pod that the pod must stay away from.
+    /// The node's topology domain has a pod that the pod's required anti-affinity excludes.
     PodAntiAffinity,
-    /// Its domain has a pod that must stay away from the pod.
+    /// The node's topology domain has a pod whose required anti-affinity excludes this pod.
     OthersAntiAffinity,
-    /// Its domain would have too many more pods than the emptiest one.
+    /// Placing the pod there would exceed a spread constraint's `maxSkew`.
     Spread,
-    /// It lacks the label that the pod is spread by.
+    /// The node lacks the topology label of a required spread constraint.
     SpreadLabel,
-    /// A volume of the pod is elsewhere, or is being made elsewhere.
+    /// One of the pod's volumes is on, or being provisioned on, another node.
     VolumeAffinity,
-    /// No volume for a claim of the pod is there, or can be made there.
+    /// No volume for one of the pod's claims is available or can be provisioned on the node.
     NoVolume,
-    /// A claim for one node is in use on another node.
+    /// A `ReadWriteOnce` claim is in use on another node.
     ClaimOnOtherNode,
-    /// A claim for one pod is in use.
+    /// A `ReadWriteOncePod` claim is in use by another pod.
     ClaimInUse,
 }
 
-/// Kubernetes' words, which come behind the number of nodes.
+/// Kubernetes' wording, written to follow the number of nodes.
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -80,16 +79,16 @@ Self::ClaimInUse => f.write_str("node(s) couldn't use a ReadWriteOncePod Persist
     }
 }
 
-/// What a node says to a pod.
+/// The filter result for one pod and one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
     /// The node's name.
     pub node: Arc<str>,
-    /// Why it does not fit; empty if it does.
+    /// Why the pod does not fit; empty if it does.
     pub unfit: Vec<Unfit>,
 }
 
-/// `0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
+/// Summarizes the verdicts: `0/3 nodes are available: 1 node(s) were unschedulable, 2 Insufficient cpu.`
 #[must_use]
 pub fn unavailable(verdicts: &[Verdict]) -> String {
     if verdicts.is_empty() {

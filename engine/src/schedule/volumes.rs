@@ -1,4 +1,4 @@
-//! Where the claims of a pod let it run, and which of them wait for the scheduler to select a node.
+//! The node constraints that follow from a pod's claims, and the claims for which the scheduler must select a node.
 
 use serde_json::Value;
 use skiff_api::json::{annotation, items, text, texts};
@@ -12,14 +12,14 @@ use super::verdict::Unfit;
 use crate::State;
 use crate::volume::SELECTED_NODE;
 
-/// The provisioner of classes whose volumes are made by hand.
+/// The provisioner of StorageClasses whose volumes are created manually.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// A claim that a pod uses.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) key: Key,
-    /// The pod that must own the claim of an ephemeral volume.
+    /// For an ephemeral volume, the UID of the pod that must own the claim.
     owner: Option<Uid>,
 }
 
@@ -58,13 +58,13 @@ impl Claim {
 /// The conditions that a pod's claims put on its node.
 #[derive(Default)]
 pub(super) struct Volumes {
-    /// The claims that get the pod's node as their selected node.
+    /// Unbound claims whose selected node will be set to the pod's node.
     pub(super) unselected: Vec<Object>,
     affinities: Vec<(Affinity, Unfit)>,
     selected: Vec<Slot>,
-    /// The claims that need a volume that was made by hand.
+    /// Claims that need a manually created volume.
     pooled: Vec<Key>,
-    /// The nodes that lack such volumes, sorted.
+    /// The sorted slots of the nodes that lack a volume for one of the `pooled` claims.
     unserved: Vec<Slot>,
     for_one_node: Vec<Key>,
     for_one_pod: Vec<Key>,
@@ -72,7 +72,7 @@ pub(super) struct Volumes {
 
 impl Volumes {
     /// # Errors
-    /// What the pod waits for, if a claim keeps it off all nodes.
+    /// The reason why a claim blocks the pod on all nodes.
     pub(super) fn read(
         cluster: &Cluster,
         snapshot: &mut Snapshot<'_>,
@@ -110,8 +110,8 @@ impl Volumes {
         let admits = |(_, node): (Slot, &Node)| affinity.admits(&node.name, &node.labels);
         if affinity != Affinity::default() && !cluster.nodes().any(admits) {
             return Err(format!(
-                "is bound to volume {name:?}, whose node is gone ({}): \
-                 bring the node back, or restore the volume on another node",
+                "is bound to volume {name:?}, whose node no longer exists ({}): rejoin the node, or \
+                     restore the volume on another node",
                 affinity.named()
             ));
         }
@@ -139,7 +139,7 @@ impl Volumes {
         }
         let node = annotation(value, SELECTED_NODE);
         if !node.is_empty() {
-            let gone = || format!("waits for a volume on node {node}, which is gone");
+            let gone = || format!("is waiting for a volume on node {node}, which no longer exists");
             self.selected.push(cluster.find(node).ok_or_else(gone)?);
             return Ok(());
         }
@@ -154,7 +154,7 @@ impl Volumes {
         Ok(())
     }
 
-    /// Why a node cannot have the volumes.
+    /// Why the pod's volumes are not available on a node.
     pub(super) fn excludes(&self, slot: Slot, node: &Node) -> Option<Unfit> {
         if self.selected.iter().any(|selected| *selected != slot) {
             return Some(Unfit::VolumeAffinity);
@@ -167,7 +167,7 @@ impl Volumes {
         Some(unfit.clone())
     }
 
-    /// Why other users of the claims keep the pod off a node.
+    /// Why other pods that use the same claims exclude a node.
     pub(super) fn conflict(&self, cluster: &Cluster, slot: Slot) -> Option<Unfit> {
         let users = |claim| cluster.users(claim);
         if self.for_one_pod.iter().flat_map(users).next().is_some() {

@@ -1,4 +1,4 @@
-//! The writes that follow from the scheduler's decisions, and their Events.
+//! Builds the writes and Events for the scheduler's decisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,22 +18,22 @@ use crate::{Draft, Stamper, State, Write};
 
 const SCHEDULED: &str = "PodScheduled";
 
-/// The field of `PodScheduled` that tells when it was last decided, and how soon other numbers
-/// may be told: a thousand waiting pods must not fill the log with them.
+/// The `PodScheduled` field that records when its message was last written. A message that differs only in its numbers
+/// is rewritten at most once per `SAY_AGAIN`, so that thousands of pending pods do not flood the log.
 const SAID: &str = "lastProbeTime";
 pub(super) const SAY_AGAIN: Duration = Duration::from_secs(10);
 
-/// What one pass has decided.
+/// The decisions of one scheduling pass.
 #[derive(Debug, Default)]
 pub struct Decisions {
-    /// Pods that are bound one by one, with their nodes.
+    /// Pods that are bound individually, with their nodes.
     pub(super) bindings: Vec<(Object, Arc<str>)>,
-    /// Groups of writes, and refusals.
+    /// Atomic write groups, and the status writes for unschedulable pods.
     pub(super) others: Vec<Write>,
 }
 
 impl Decisions {
-    /// The writes, to be proposed together; there may be none.
+    /// The writes to propose as one command; possibly empty.
     #[must_use]
     pub fn writes(self, state: &State, stamper: &mut Stamper) -> Vec<Write> {
         let bindings = self
@@ -44,7 +44,7 @@ impl Decisions {
     }
 }
 
-/// Binds a pod, and says so.
+/// The write that binds a pod, and its `Scheduled` Event.
 pub(super) fn bind(
     state: &State,
     pod: &Object,
@@ -71,14 +71,14 @@ pub(super) fn bind(
     ])
 }
 
-/// Names the node for which a claim's volume is made or found.
+/// Sets a claim's selected node, for which its volume is then provisioned or matched.
 pub(super) fn select(claim: &Object, node: &str) -> Write {
     let mut draft = Draft::of(claim);
     draft.annotate(SELECTED_NODE, Some(node));
     Write::replace(claim, draft.object())
 }
 
-/// Says why a pod cannot be placed, and on which node room is being made, if that is news.
+/// The writes that mark a pod unschedulable and set its nominated node. Empty if both are already reported.
 pub(super) fn refuse(
     state: &State,
     pod: &Object,
@@ -117,7 +117,7 @@ pub(super) fn refuse(
     ]
 }
 
-/// Whether a status has this reason, or got the same words with other numbers just now.
+/// Whether the status already has this message, or recently got one that differs only in its numbers.
 fn is_told(status: &Value, why: &str, now: Millis) -> bool {
     fn words(text: &str) -> Vec<&str> {
         let mut words: Vec<_> = text
@@ -134,7 +134,8 @@ fn is_told(status: &Value, why: &str, now: Millis) -> bool {
     })
 }
 
-/// Deletes the pod of a note with its own grace. `cause` is the reason of its condition `DisruptionTarget`.
+/// Gracefully deletes the pod that `note` is about, and records the Event. `cause` is the reason of its
+/// `DisruptionTarget` condition.
 pub(super) fn evict(
     state: &State,
     note: &Note<'_>,

@@ -1,4 +1,4 @@
-//! What the leader asks of nodes for a volume, and the writes that follow from their answers.
+//! Volume tasks: the work that the leader requests from nodes for a volume, and the writes that record the results.
 
 use serde_json::Value;
 use skiff_api::json::{self, annotation, text};
@@ -10,20 +10,20 @@ use crate::plan::let_go;
 use crate::plan::mentions;
 use crate::{Draft, State, Write};
 
-/// A new size is written when it differs by more than one part in so many.
+/// A new size is only recorded if it differs from the old one by more than 1/`PRECISION`.
 const PRECISION: u64 = 20;
 
-/// Data on a node.
+/// The location of a volume's data on a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Data {
-    /// The node to ask.
+    /// The node that handles requests for the data.
     pub node: String,
-    /// The path of requests about it: `/volumes/DIRECTORY` or `/docker-volumes/NAME`.
+    /// The request path on the node's agent: `/volumes/DIRECTORY` or `/docker-volumes/NAME`.
     pub path: String,
 }
 
 impl Data {
-    /// The directory of a managed volume.
+    /// The location of a managed volume's directory; `None` for other volumes.
     #[must_use]
     pub fn of(volume: &Value) -> Option<Self> {
         let (node, directory) = place(volume)?;
@@ -34,18 +34,18 @@ impl Data {
     }
 }
 
-/// Work for one volume.
+/// A task for one volume.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Chore {
-    /// Remove the data for good.
+    /// Delete the data permanently.
     Remove(Data),
-    /// Add up its size.
+    /// Measure the data's size.
     Measure(Data),
-    /// Back this claim up to `node/NAME` or `s3://BUCKET/KEY`.
+    /// Back up this claim to `node/NAME` or `s3://BUCKET/KEY`.
     Backup(Data, Key, String),
 }
 
-/// The chores of a volume. The caller paces those that repeat.
+/// The tasks that are due for a volume. The caller must rate-limit the recurring ones.
 #[must_use]
 pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<Chore> {
     let volume = volume.to_value();
@@ -71,13 +71,14 @@ pub fn due(state: &State, volume: &Object, now: Millis) -> Vec<Chore> {
     backup.into_iter().chain([Chore::Measure(data)]).collect()
 }
 
-/// Whether a volume's data goes with the volume. Skiff removes nothing below a path that a person has named.
+/// Whether a volume's data is deleted with the volume. Skiff never deletes data under a user-specified path.
 pub(crate) fn is_disposable(volume: &Value) -> bool {
     volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
         && (place(volume).is_some() || volume["spec"]["csi"]["driver"] == DOCKER)
 }
 
-/// The data that must be removed before a deleted volume goes. A node that has left the cluster keeps its data.
+/// The data that must be deleted before a terminating volume can be removed. Data on a node that has left the cluster
+/// is left there.
 pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
     let is_deleted = volume["metadata"]["deletionTimestamp"].is_string()
         && json::texts(volume, "/metadata/finalizers").any(|one| one == VOLUME_PROTECTION);
@@ -99,7 +100,7 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
     }
     let node = match volume::node(volume) {
         Some(node) => &*find_node(state, node)?.key().name,
-        // Without a ready node the volume waits.
+        // If no node is ready, the name is empty and the deletion waits.
         None if volume["spec"]["nodeAffinity"].is_null() => any_node(state).unwrap_or_default(),
         None => return None,
     };
@@ -111,13 +112,13 @@ pub(crate) fn removal(state: &State, volume: &Value) -> Option<Data> {
     })
 }
 
-/// Lets a volume go whose data is removed.
+/// Removes the protection finalizer from a volume whose data has been deleted.
 #[must_use]
 pub fn removed(volume: &Object) -> Write {
     let_go(volume, VOLUME_PROTECTION)
 }
 
-/// Records the size of a volume, if that is news.
+/// Records a volume's size if it changed significantly or crossed the volume's capacity.
 #[must_use]
 pub fn measured(volume: &Object, bytes: i64) -> Option<Write> {
     let mut draft = Draft::of(volume);

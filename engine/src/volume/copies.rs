@@ -1,5 +1,6 @@
-//! The writes around a backup, a restore or a move. Data is only ever copied into a new directory, which has a
-//! PersistentVolume of its own. One group of writes then exchanges the directories of that copy and of the claim.
+//! Builds the writes for volume backups, restores and moves. Data is only ever copied into a new directory, which has
+//! its own PersistentVolume (the "copy"). One atomic group of writes then swaps the directories of the copy and of the
+//! claim's volume.
 
 use std::time::Duration;
 
@@ -18,24 +19,25 @@ use crate::plan::controller_key;
 use crate::plan::deletion::{self, Haste};
 use crate::{Draft, Stamper, State, Write};
 
-/// An incomplete copy expires this long after it was last known to be written.
+/// An incomplete copy expires this long after its last recorded activity.
 pub const COPY_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Annotation of a claim: the copy that it moves to. The claim's plan removes it when a pod uses the claim.
+/// Claim annotation with the name of the copy that it is being moved to. The claim controller removes it when a pod
+/// uses the claim.
 pub(crate) const MOVING: &str = "skiff.io/moving-to";
-/// Annotation of a copy: `Backup`, `Restore` or `Move`.
+/// Annotation with a copy's purpose: `Backup`, `Restore` or `Move`.
 const PURPOSE: &str = "skiff.io/copied-for";
 
-/// A claim whose data is copied.
+/// The claim whose data is being copied, with its bound volume.
 struct Subject<'a> {
     state: &'a State,
     claim: &'a Object,
     volume: Option<&'a Object>,
 }
 
-/// The group of writes for a step. The key of the group is the copy, if the step has one.
+/// Builds the atomic group of writes for one step. The group's key is that of the copy, if the step has one.
 ///
 /// # Errors
-/// Why the step cannot be taken, and what would help.
+/// A message that says why the step is not possible and how to fix that.
 pub fn decide(
     state: &State,
     claim: &Key,
@@ -44,10 +46,10 @@ pub fn decide(
 ) -> Result<Write, String> {
     let claim = state
         .get(claim)
-        .ok_or_else(|| format!("there is no claim {}", claim.name))?;
+        .ok_or_else(|| format!("claim {} does not exist", claim.name))?;
     let volume = bound_volume(state, &claim.to_value());
     if volume.is_some_and(|volume| place(&volume.to_value()).is_none()) {
-        return Err("the claim's volume is not a directory that Skiff has made".into());
+        return Err("the claim's volume is not a local volume provisioned by Skiff".into());
     }
     let subject = Subject {
         state,
@@ -66,7 +68,7 @@ pub fn decide(
         .unwrap_or_else(|| Write::unchanged(claim)))
 }
 
-/// Deletes a copy, and with it its directory.
+/// Deletes a copy, which also deletes its directory.
 pub fn delete(state: &State, copy: &Object, stamper: &mut Stamper) -> Option<Write> {
     deletion::delete(state, copy, Haste::Graceful, None, stamper)
 }
@@ -82,13 +84,13 @@ fn has_expired(copy: &Object, now: Millis) -> bool {
         && Millis::parse(annotation(&copy.to_value(), COPYING_AT)).is_none_or(is_old)
 }
 
-/// Whether a volume is a backup that will never be complete. The copy of a move or a restore is kept: in a
-/// cluster that was restored from an earlier state it may hold the claim's data.
+/// Whether a volume is an expired, incomplete backup. Copies for a move or restore are never treated as abandoned:
+/// after a cluster restore, they may hold the claim's data.
 pub(crate) fn is_abandoned(copy: &Object, now: Millis) -> bool {
     has_expired(copy, now) && is_incomplete(copy, Purpose::Backup)
 }
 
-/// Lets a volume whose last backup was deleted name the newest one that is left.
+/// If a volume's last backup was deleted, updates its annotations to refer to the newest remaining backup.
 pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
     let Some(last) = annotation(&volume.value, LAST_BACKUP).strip_prefix("pv/") else {
         return;
@@ -124,14 +126,14 @@ pub(crate) fn follow_backups(state: &State, claim: &Value, volume: &mut Draft) {
     volume.annotate(LAST_BACKUP_AT, taken.as_deref());
 }
 
-/// How to stop a pod without losing its claims.
+/// Advice on how to stop a pod without losing its claims.
 fn how_to_stop(state: &State, pod: &Object) -> &'static str {
     let set = controller_key(pod, Kind::StatefulSet).and_then(|key| state.get(&key));
     let policy = "/spec/persistentVolumeClaimRetentionPolicy/whenScaled";
     if set.is_some_and(|set| text(&set.to_value(), policy) == "Delete") {
         "scaling its StatefulSet down DELETES the claim, so set `whenScaled: Retain` before you stop it"
     } else {
-        "stop it first, for example with `skiff scale --replicas 0`"
+        "stop it first, for example with `skiff scale KIND/NAME --replicas 0`, or wait if it is already terminating"
     }
 }
 
@@ -159,7 +161,7 @@ impl Subject<'_> {
             .ok_or_else(|| format!("the claim has no copy {name}"))
     }
 
-    /// Pods on lost nodes do not hold up a restore: their directory is kept.
+    /// Fails if a pod uses the claim. Pods on lost nodes do not block a restore, because their directory is kept.
     fn check_unused(&self, purpose: Purpose) -> Result<(), String> {
         let mut users = active_users(self.state, self.claim.key());
         match users.find(|(_, node)| purpose == Purpose::Move || !is_lost(self.state, node)) {
@@ -188,18 +190,18 @@ impl Subject<'_> {
             .or_else(|| any_node(self.state))
             .ok_or("no node is ready")?;
         if !is_ready(self.state, node) {
-            return Err(format!("there is no ready node {node}"));
+            return Err(format!("node {node} does not exist or is not ready"));
         }
         if purpose != Purpose::Restore && own == Some(node) {
             return Err(format!(
-                "the claim's data is on node {node}; name another node"
+                "the claim's data is on node {node}; choose a different node"
             ));
         }
         let name = format!("pvc-{}", stamper.uid());
         let mut claim = Draft::of(self.claim);
         let mut copy = draft_for(&claim.value, &name, Some(node), stamper);
         copy.value["spec"]["local"] = local_source(&name);
-        // No class has this name, so the scheduler offers the copy to no claim.
+        // No StorageClass has this name, so the scheduler never matches the copy to a claim.
         copy.value["spec"]["storageClassName"] = "copy.skiff.io".into();
         copy.annotate(COPY_OF, Some(&self.name()));
         copy.annotate(PURPOSE, Some(&format!("{purpose:?}")));
@@ -209,7 +211,7 @@ impl Subject<'_> {
         Ok(writes([copy, claim]))
     }
 
-    /// A backup on a node replaces the earlier one of the same claim on that node.
+    /// Records a finished backup. A backup on a node replaces the claim's previous backup on that node.
     fn record(
         &self,
         place: &str,
@@ -232,7 +234,7 @@ impl Subject<'_> {
                 && volume::node(old) == volume::node(&copy.value)
                 && !annotation(old, TAKEN).is_empty()
         };
-        // Older copies are of an earlier claim with this name.
+        // Copies older than the claim belong to an earlier claim of the same name.
         let others = self.state.list(Kind::PersistentVolume, None).filter(|old| {
             &*old.key().name != name && old.meta().created >= self.claim.meta().created
         });
@@ -247,7 +249,7 @@ impl Subject<'_> {
     fn switch(&self, name: &str, stamper: &mut Stamper) -> Result<Vec<Write>, String> {
         let (mut copy, mut claim) = (Draft::of(self.copy(name)?), Draft::of(self.claim));
         if !annotation(&copy.value, TAKEN).is_empty() {
-            return Err(format!("copy {name} is finished already"));
+            return Err(format!("copy {name} is already complete"));
         }
         let is_move = annotation(&copy.value, PURPOSE) == "Move";
         self.check_unused(if is_move {
@@ -256,7 +258,7 @@ impl Subject<'_> {
             Purpose::Restore
         })?;
         if is_move && annotation(&claim.value, MOVING) != name {
-            return Err("the claim was used while it was copied; it stays where it was".into());
+            return Err("a pod used the claim during the copy, so the move was cancelled".into());
         }
         claim.annotate(MOVING, None);
         claim.annotate(SELECTED_NODE, volume::node(&copy.value));
@@ -275,14 +277,15 @@ impl Subject<'_> {
         }
         let mut writes = writes([copy, claim].into_iter().chain(volume));
         let lost = active_users(self.state, self.claim.key());
-        // Their node confirms no end, and until they are gone they keep their successors from the claim.
+        // Force-delete pods on lost nodes: their node cannot confirm termination, and they would keep their
+        // replacements from using the claim.
         writes.extend(lost.filter_map(|(pod, _)| {
             deletion::delete(self.state, pod, Haste::AtOnce, None, stamper)
         }));
         Ok(writes)
     }
 
-    /// Makes a copy the volume of a claim that has none.
+    /// Turns a copy into the volume of an unbound claim.
     fn adopt(&self, claim: &mut Value, copy: &mut Draft) {
         copy.annotate(COPY_OF, None);
         copy.annotate(PURPOSE, None);
@@ -304,7 +307,7 @@ impl Subject<'_> {
         let mut users = active_users(self.state, self.claim.key());
         match users.find(|(_, node)| volume::node(&value) == Some(node)) {
             Some((pod, node)) => Err(format!(
-                "pod {} came to node {node} at the moment of the move; the data there is kept as pv/{name}",
+                "pod {} started on node {node} during the move; the data there is kept as pv/{name}",
                 pod.key().name
             )),
             None => Ok(delete(self.state, copy, stamper).into_iter().collect()),
@@ -312,7 +315,8 @@ impl Subject<'_> {
     }
 }
 
-/// From now on a node that lacks the volume's directory says so, and makes no empty one.
+/// Marks the volume as having data, so that a node without its directory reports an error instead of creating an empty
+/// one.
 fn mark_existing(volume: &mut Draft) {
     if volume::used(&volume.value).is_none() {
         volume.annotate(USED, Some("0"));

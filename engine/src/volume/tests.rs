@@ -250,7 +250,7 @@ fn a_move_fails_if_a_pod_came_and_went_meanwhile() {
     assert!(
         step(&mut world, &Step::Switch(stale))
             .unwrap_err()
-            .contains("was used")
+            .contains("used the claim during the copy")
     );
 
     let copy = reserve(&mut world, Purpose::Move).unwrap();

@@ -1,5 +1,5 @@
-//! Where a server finds what is behind a Service. Servers are not on the pods' network, so pods are reached through
-//! their agents.
+//! Resolves a Service to backends that a server can connect to. Servers are not on the pod network, so they reach pods
+//! through their agents.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use skiff_api::{Key, Kind, Uid};
 
 use crate::State;
 
-/// The label by which an EndpointSlice names its Service.
+/// The label that links an EndpointSlice to its Service.
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// A TCP port that a server can connect to.
@@ -17,9 +17,9 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 pub enum Backend {
     /// A port of a pod.
     Pod {
-        /// The node whose agent connects to it.
+        /// The node whose agent makes the connection.
         node: Arc<str>,
-        /// The pod.
+        /// The pod's UID.
         uid: Uid,
         /// The port.
         port: u16,
@@ -28,10 +28,10 @@ pub enum Backend {
     Host(String, u16),
 }
 
-/// The ready endpoints behind a port of a Service: at least one.
+/// The ready endpoints of a Service's port. The result is never empty.
 ///
 /// # Errors
-/// Why there is none, in Kubernetes' words.
+/// Why there are none, in Kubernetes' wording.
 pub fn backends(state: &State, key: &Key, port: u16) -> Result<Vec<Backend>, String> {
     let name = &*key.name;
     let service = state

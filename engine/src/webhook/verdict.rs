@@ -1,4 +1,4 @@
-//! What the answer of a webhook means. Worded as kube-apiserver words it.
+//! Interprets a webhook's response. Messages use kube-apiserver's wording.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,26 +11,27 @@ use skiff_api::{Details, Reason, Status};
 use super::{Attempt, Match};
 use crate::patch::{self, Dialect};
 
-/// Warnings of one webhook, and letters of each: they become headers, and clients bound the size of those.
+/// Limits on the number and length of one webhook's warnings. They become headers, and clients limit the total header
+/// size.
 const WARNINGS_MAX: usize = 16;
 const WARNING_LETTERS_MAX: usize = 512;
 
-/// The answer of a webhook. The default allows the write as it is.
+/// A webhook's parsed response. The default allows the write unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
-    /// The answer to the writer, if the write is denied.
+    /// The error for the client, if the write is denied.
     pub denial: Option<Status>,
-    /// What the writer is told in any case.
+    /// Warnings for the client, whether the write is allowed or not.
     pub warnings: Vec<String>,
     /// The operations of a JSON patch.
     pub patch: Vec<Value>,
 }
 
 impl Verdict {
-    /// Reads the answer to the review with this uid.
+    /// Parses the response to the review with this UID.
     ///
     /// # Errors
-    /// Why the body is no such answer: the call has failed then.
+    /// Why the body is not a valid response. The call then counts as failed.
     pub fn read(from: &Match<'_>, uid: &str, body: &[u8]) -> Result<Self, String> {
         let review: Value = serde_json::from_slice(body).map_err(|err| err.to_string())?;
         let response = review
@@ -64,7 +65,7 @@ impl Verdict {
         })
     }
 
-    /// What a failed call comes to, by the webhook's `failurePolicy`.
+    /// The verdict for a failed call, according to the webhook's `failurePolicy`.
     #[must_use]
     pub fn failed(from: &Match<'_>, why: &str) -> Self {
         let why = format!("failed calling webhook {:?}: {why}", from.hook.name);
@@ -76,10 +77,10 @@ impl Verdict {
 }
 
 impl Attempt<'_> {
-    /// The object with a webhook's patch applied, and without fields that its kind does not have.
+    /// Applies a webhook's patch to the object and drops unknown fields.
     ///
     /// # Errors
-    /// 500 if the patch does not apply, or makes no object of the kind.
+    /// 500 if the patch does not apply or the result is not a valid object of the kind.
     pub fn patched(
         &self,
         by: &Match<'_>,
@@ -88,7 +89,7 @@ impl Attempt<'_> {
     ) -> Result<Value, Status> {
         let wrong = |why: String| {
             internal(&format!(
-                "the patch of admission webhook {:?}: {why}",
+                "cannot apply the patch of admission webhook {:?}: {why}",
                 by.hook.name
             ))
         };
@@ -100,7 +101,9 @@ impl Attempt<'_> {
         );
         let mut patched = patched.map_err(|err| wrong(err.to_string()))?;
         if !object.is_object() || !patched.is_object() {
-            return Err(wrong("there is no object to write".into()));
+            return Err(wrong(
+                "the original or the patched value is not an object".into(),
+            ));
         }
         if self.is_of_own_kind() {
             let conformed = match by.of.custom() {

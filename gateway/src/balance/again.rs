@@ -1,23 +1,23 @@
-//! Which endpoint a client gets again: the one that its cookie names, or the one of its group.
+//! Session affinity: selects an endpoint by session cookie or by consistent hashing.
 
 use std::net::{IpAddr, SocketAddr};
 
-/// What a request brings that says which endpoint it should get.
+/// The part of a request that ties it to an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Again {
-    /// An endpoint's name, and what names are made with.
+    /// Cookie affinity: the cookie holds the ID of an endpoint.
     Name {
-        /// What they are made with.
+        /// The seed from which endpoint IDs are computed.
         seed: u64,
-        /// The name.
+        /// The endpoint ID in the cookie.
         name: u64,
     },
-    /// What is the same for all requests that belong together.
+    /// Consistent hashing: the hash of the request attribute that selects the endpoint.
     Group(u64),
 }
 
 impl Again {
-    /// Whether it names this endpoint.
+    /// Whether the session cookie refers to `endpoint`.
     #[must_use]
     pub fn names(self, endpoint: SocketAddr) -> bool {
         match self {
@@ -26,8 +26,9 @@ impl Again {
         }
     }
 
-    /// The place of the endpoint among all, of which only some are `fit`. When one comes or goes, no more than its
-    /// own part of the groups moves.
+    /// Returns the index of the preferred endpoint among those that `fit` accepts.
+    ///
+    /// Uses rendezvous hashing: adding or removing an endpoint moves only that endpoint's share of the requests.
     pub fn choose(
         self,
         all: impl Iterator<Item = SocketAddr>,
@@ -48,7 +49,7 @@ impl Again {
     }
 }
 
-/// What an endpoint is called outside. Every gateway finds the same name.
+/// The opaque ID of an endpoint, as used in cookies. Every gateway computes the same ID.
 #[must_use]
 pub fn name_of(seed: u64, endpoint: SocketAddr) -> u64 {
     let address = match endpoint.ip() {
@@ -59,7 +60,7 @@ pub fn name_of(seed: u64, endpoint: SocketAddr) -> u64 {
     mixed(more(after, &endpoint.port().to_be_bytes()))
 }
 
-/// A number for some bytes: FNV-1a, as nobody gains anything by two that have the same.
+/// FNV-1a hash. A non-cryptographic hash is enough, because collisions give an attacker no advantage.
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     mixed(more(0xcbf2_9ce4_8422_2325, bytes))
@@ -70,7 +71,7 @@ fn more(before: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(before, add)
 }
 
-/// Spreads what the last bytes have changed over all bits.
+/// Hash finalizer: spreads the effect of the last input bytes over all bits.
 fn mixed(hash: u64) -> u64 {
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let hash = (hash ^ (hash >> 33)).wrapping_mul(0xc4ce_b9fe_1a85_ec53);

@@ -1,41 +1,41 @@
-//! Leaving out an endpoint that fails again and again, for longer each time.
+//! Passive health checking: ejects an endpoint after repeated failures, with exponential backoff.
 
 use super::Tick;
 
-/// Failures in a row after which an endpoint is left out.
+/// Number of consecutive failures that ejects an endpoint.
 pub const FAILURES_MAX: u32 = 3;
 
-/// The first time that an endpoint is left out, in milliseconds.
+/// Duration of the first ejection, in milliseconds.
 const FIRST_MS: Tick = 5_000;
 
-/// The longest time: whoever comes back is noticed within it.
+/// Maximum duration of an ejection, so that a recovered endpoint is used again within this time.
 const LONGEST_MS: Tick = 60_000;
 
-/// Without a failure for so long, the next time is the first again.
+/// The backoff is reset if the last ejection ended longer ago than this.
 const FORGIVEN_MS: Tick = 300_000;
 
-/// What is remembered of an endpoint.
+/// The failure history of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Failures since the last success.
     pub in_a_row: u32,
-    /// How often it was left out lately.
+    /// Number of recent ejections. Determines the backoff.
     pub times: u32,
-    /// Until when it is left out.
+    /// When the current or last ejection ends.
     pub until: Tick,
 }
 
-/// How a request ended, as far as its endpoint is to blame.
+/// The outcome of a request, as it counts for the endpoint's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// It was answered.
+    /// The endpoint responded.
     Good,
-    /// No connection, no answer, or an answer that says that the service cannot (502, 503, 504).
+    /// The connection failed, no response arrived, or the status was 502, 503 or 504.
     Bad,
 }
 
-/// What becomes of an endpoint after a request. `others_out` of `count` endpoints are left out
-/// already: never more than half of all.
+/// Returns an endpoint's history after a request. `others_out` of the `count` endpoints are already ejected; at most
+/// half of all endpoints are ever ejected.
 #[must_use]
 pub fn after(
     history: History,
@@ -62,7 +62,7 @@ pub fn after(
             let times = if forgiven { 0 } else { history.times };
             let pause = FIRST_MS.saturating_mul(1 << times.min(8)).min(LONGEST_MS);
             History {
-                // One more failure afterwards is enough.
+                // After the ejection, a single failure ejects the endpoint again.
                 in_a_row: FAILURES_MAX - 1,
                 times: times + 1,
                 until: now + pause,

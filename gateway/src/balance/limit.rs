@@ -1,16 +1,17 @@
-//! How often a client may ask: a token bucket, kept as the one moment at which it is full again.
+//! Per-client rate limiting: a token bucket, stored as the time at which the bucket will be full again.
 
 use std::time::Duration;
 
 use crate::route::Rate;
 
-/// Nanoseconds of this process' own clock.
+/// Nanoseconds on the process's monotonic clock.
 pub type Nanos = u64;
 
-/// Lets a request pass or not. `full_at` is what was returned for the client's last request.
+/// Takes a token for one request and returns the new `full_at`. Pass in the value returned for the client's previous
+/// request.
 ///
 /// # Errors
-/// How long the client should wait.
+/// If the bucket is empty, how long the client should wait.
 pub fn pass(full_at: Nanos, now: Nanos, rate: Rate) -> Result<Nanos, Duration> {
     let cost = nanos(rate.interval);
     let room = cost.saturating_mul(u64::from(rate.burst));
@@ -22,7 +23,7 @@ pub fn pass(full_at: Nanos, now: Nanos, rate: Rate) -> Result<Nanos, Duration> {
     Ok(full_at)
 }
 
-/// Whether the client's bucket is full, so that it need not be remembered.
+/// Whether the client's bucket is full, in which case its entry can be dropped.
 #[must_use]
 pub fn is_full(full_at: Nanos, now: Nanos) -> bool {
     full_at <= now

@@ -1,27 +1,28 @@
-//! The better of two endpoints drawn at random: nearly as even as asking all, at a constant price.
+//! Endpoint selection by "power of two choices": picks the less loaded of two random endpoints. Balances almost as well
+//! as comparing all endpoints, in constant time.
 
 use super::Tick;
 
-/// What of an endpoint counts.
+/// The endpoint state that selection depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Load {
-    /// Requests under way.
+    /// Requests in flight.
     pub open: u32,
-    /// Since when it is an endpoint.
+    /// When the endpoint was added.
     pub since: Tick,
-    /// Until when it is left out.
+    /// When the endpoint's ejection ends.
     pub ejected_until: Tick,
 }
 
-/// The least share of its turns that a new endpoint gets, in a thousand: without requests it would
-/// never become warm.
+/// Minimum share of its normal traffic that an endpoint gets during slow start, in thousandths. Without requests it
+/// would never warm up.
 const SHARE_MIN_PERMILLE: u64 = 100;
 
-/// Draws before whatever was drawn last is taken.
+/// Maximum number of random draws before falling back to any usable endpoint.
 const DRAWS_MAX: u32 = 8;
 
-/// Chooses one of `count` endpoints; `None` only if there is none. `chance` gives any number at
-/// each call; `avoid` is what failed just now.
+/// Returns the index of one of `count` endpoints, or `None` if `count` is zero. `chance` supplies random numbers.
+/// `avoid` is the endpoint at which the request just failed.
 pub fn choose(
     count: usize,
     load: impl Fn(usize) -> Load,
@@ -33,7 +34,7 @@ pub fn choose(
         return (count == 1).then_some(0);
     }
     let mut best: Option<(usize, Load)> = None;
-    // Drawn last, and drawn last of those that only their youth speaks against.
+    // Fallbacks: `last` is the last index drawn, `fit` the last one that is usable if slow start is ignored.
     let (mut last, mut fit) = (0, None);
     for _ in 0..DRAWS_MAX {
         let index = draw(count, chance());
@@ -64,8 +65,8 @@ pub fn choose(
         .or(Some(last))
 }
 
-/// Where luck found nobody: the next that is not left out. From where luck ended, so that no place
-/// in the order is better than another.
+/// Fallback when no random draw was usable: the next endpoint that is neither ejected nor avoided. The search starts at
+/// the last draw, so that no position is favored.
 fn next_fit(
     count: usize,
     last: usize,
@@ -77,21 +78,21 @@ fn next_fit(
     all.find(|index| avoid != Some(*index) && load(*index).ejected_until <= now)
 }
 
-/// How long a new endpoint is spared beside others of which the oldest is there since `oldest`:
-/// only for as long as they are ahead of it. Where all are new, none is.
+/// The effective slow-start period: `longest`, capped at the age of the oldest endpoint. Slow start therefore has no
+/// effect when all endpoints are new.
 #[must_use]
 pub fn slow_start(longest: Tick, now: Tick, oldest: Tick) -> Tick {
     longest.min(now.saturating_sub(oldest))
 }
 
-/// A place below `count`, each as likely as the others.
+/// Maps a random number to a uniformly distributed index below `count`.
 fn draw(count: usize, chance: u32) -> usize {
     let count = u64::try_from(count).unwrap_or(u64::MAX);
     let index = (u64::from(chance).wrapping_mul(count)) >> 32;
     usize::try_from(index).unwrap_or(0)
 }
 
-/// Whether an endpoint takes its turn: a new one takes more of them from moment to moment.
+/// Whether an endpoint accepts this draw. During slow start the probability grows linearly with the endpoint's age.
 fn warm(since: Tick, now: Tick, slow_start: Tick, chance: u32) -> bool {
     let age = now.saturating_sub(since);
     if age >= slow_start {

@@ -1,44 +1,44 @@
-//! Whether a failed request is tried again: only if that cannot do twice what was asked once, and
-//! only as long as retries are few beside the requests.
+//! Retry policy. A failed request is retried only if that cannot repeat a side effect, and only within the retry
+//! budget.
 
 use http::Method;
 
-/// Retries per request, in a thousand: more would turn a slow service into a dead one.
+/// Retries earned per request, in thousandths. More retries would overload a service that is already slow.
 const SHARE_PERMILLE: u32 = 200;
 
-/// Retries that are there at first and at least, in thousandths.
+/// The initial retry budget, in thousandths of a retry.
 const SAVED_MIN: u32 = 10 * 1000;
 
-/// Retries that can be saved up, in thousandths.
+/// The maximum retry budget, in thousandths of a retry.
 const SAVED_MAX: u32 = 100 * 1000;
 
-/// What went wrong with one try.
+/// Why an attempt failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// There was no connection: nothing was sent.
+    /// Connecting failed, so nothing was sent.
     Connect,
-    /// A kept connection was closed before a byte of the answer came.
+    /// A pooled connection was closed before any byte of the response arrived.
     Stale,
-    /// The connection broke before the answer's head was there.
+    /// The connection broke before the response headers arrived.
     Broken,
-    /// The head of the answer took too long.
+    /// The response headers did not arrive in time.
     Late,
 }
 
-/// What is asked about.
+/// The facts about a request that decide whether it may be retried.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked<'a> {
     /// The request's method.
     pub method: &'a Method,
     /// Whether any of its body may have been sent.
     pub body_used: bool,
-    /// Tries so far.
+    /// Attempts so far.
     pub tries: u8,
     /// Retries allowed.
     pub retries_max: u8,
 }
 
-/// Whether to try again, the budget apart.
+/// Whether the request may be retried. Does not check the budget.
 #[must_use]
 pub fn may(failure: Failure, asked: &Asked<'_>) -> bool {
     if asked.tries > asked.retries_max || asked.body_used {
@@ -47,12 +47,12 @@ pub fn may(failure: Failure, asked: &Asked<'_>) -> bool {
     match failure {
         Failure::Connect => true,
         Failure::Stale | Failure::Broken => is_idempotent(asked.method),
-        // The endpoint works on it still; a second one would only double the load.
+        // The endpoint is probably still processing the request, so a retry would only double the load.
         Failure::Late => false,
     }
 }
 
-/// Doing it twice is doing it once (RFC 9110, 9.2.2).
+/// Whether the method is idempotent (RFC 9110, 9.2.2).
 #[must_use]
 pub fn is_idempotent(method: &Method) -> bool {
     matches!(
@@ -61,7 +61,7 @@ pub fn is_idempotent(method: &Method) -> bool {
     )
 }
 
-/// Retries that a service has left.
+/// The remaining retry budget of a backend, in thousandths of a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget(u32);
 
@@ -72,25 +72,25 @@ impl Default for Budget {
 }
 
 impl Budget {
-    /// From and to what a counter holds.
+    /// Restores a budget from the raw value in an atomic counter.
     #[must_use]
     pub const fn from_saved(saved: u32) -> Self {
         Self(saved)
     }
 
-    /// What a counter holds.
+    /// The raw value, for storing in an atomic counter.
     #[must_use]
     pub const fn saved(self) -> u32 {
         self.0
     }
 
-    /// A request came.
+    /// Adds the fraction of a retry that each request earns.
     #[must_use]
     pub fn earn(self) -> Self {
         Self(self.0.saturating_add(SHARE_PERMILLE).min(SAVED_MAX))
     }
 
-    /// What is left after a retry; `None` if there is none.
+    /// The budget after one retry, or `None` if it is exhausted.
     #[must_use]
     pub fn spend(self) -> Option<Self> {
         self.0.checked_sub(1000).map(Self)

@@ -1,4 +1,4 @@
-//! How long a body may stand still.
+//! The idle timeout of a body.
 
 use std::future::Future as _;
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-/// How long a pause may be. Costs a timer only once there is a pause.
+/// Detects that a body has stalled. The timer is allocated only when the body first has to wait.
 #[derive(Debug)]
 pub(super) struct Patience {
     pause_max: Duration,
@@ -28,7 +28,7 @@ impl Patience {
         self.moved = true;
     }
 
-    /// Ready when nothing has moved for long enough: at most for twice the longest pause.
+    /// Ready once no data has moved for `pause_max`. Detection can take up to twice that long.
     pub(super) fn poll_over(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let pause_max = self.pause_max;
         let timer = self.timer.get_or_insert_with(|| {

@@ -1,4 +1,5 @@
-//! Whose passwords count where. A Secret that can't be read leaves nobody in, and its Ingress' owner is told.
+//! Loads the basic auth passwords that Ingresses refer to. If a Secret cannot be read, all access is denied and the
+//! Ingress gets a warning.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use super::Objects;
 use crate::login::{Accounts, Logins};
 use crate::route::{self, Note};
 
-/// Puts the passwords in use that Ingresses name; says what is wrong with them.
+/// Installs the passwords that the Ingresses refer to. Returns warnings about unusable Secrets and entries.
 pub(super) fn take_over(logins: &Logins, objects: &Objects) -> Vec<Note> {
     let mut notes = Vec::new();
     let mut accounts = HashMap::new();
@@ -21,16 +22,18 @@ pub(super) fn take_over(logins: &Logins, objects: &Objects) -> Vec<Note> {
             });
         };
         match objects.passwords.get(&name) {
-            // It was not asked for yet.
+            // The Secret has not been fetched yet.
             None => {}
-            Some(Err(why)) => tell(format!("{why}; nobody is let in")),
+            Some(Err(why)) => tell(format!("{why}; all requests are denied")),
             Some(Ok(file)) => {
                 let (read, unreadable) = Accounts::read(file);
                 if !unreadable.is_empty() {
                     let users = unreadable.join(", ");
-                    tell(format!("no password that the gateway can check: {users}"));
+                    tell(format!(
+                        "unsupported password hash for these users: {users}"
+                    ));
                 }
-                // What was checked before need not be checked again.
+                // Reuse the accounts of an unchanged file, to keep their cache of verified passwords.
                 let known = logins.get(&name).filter(|known| known.is_of(file));
                 accounts.insert(name, known.unwrap_or_else(|| Arc::new(read)));
             }

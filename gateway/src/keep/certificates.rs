@@ -1,5 +1,5 @@
-//! Which certificate is used for which host. A Secret that is of no use now changes nothing: what
-//! it held before goes on being used, and its Ingress' owner is told.
+//! Selects the certificate for each host. If a Secret becomes unusable, its last valid certificate stays in use and the
+//! Ingress gets a warning.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,25 +10,24 @@ use super::{Name, Objects, Pair};
 use crate::route::{self, Note};
 use crate::tls::{self, BadSecret, Certificates, Life, Validity};
 
-/// The keys in use, by Secret.
+/// The loaded certificates and keys, by Secret.
 #[derive(Default)]
 pub(super) struct Keys(HashMap<Name, Known>);
 
-/// What is known of a Secret.
+/// The cached state of a TLS Secret.
 struct Known {
-    /// What was read last, good or bad.
+    /// The content that was read last, valid or not.
     pair: Pair,
-    /// What that is, or why it never is of any use.
+    /// The parsed form of `pair`, or the parse error.
     found: Result<(Arc<CertifiedKey>, Life), String>,
-    /// What `found` was when it was judged last.
+    /// The validity of `found` at the last check.
     validity: Option<Validity>,
-    /// The last that was valid when it came; it may be over by now.
+    /// The certificate in use: the last one that was valid when checked. It may have expired since.
     key: Option<Arc<CertifiedKey>>,
 }
 
 impl Keys {
-    /// The certificates of all hosts, and what is wrong with Secrets.
-    /// `now` is in seconds since 1970.
+    /// Returns the certificates of all hosts, and warnings about Secrets. `now` is in Unix seconds.
     pub(super) fn choose(&mut self, objects: &Objects, now: i64) -> (Certificates, Vec<Note>) {
         let wanted = route::tls_secrets(&objects.ingresses, &objects.classes);
         let mut certificates = Certificates::default();
@@ -36,7 +35,7 @@ impl Keys {
         let mut kept = HashMap::new();
         for (ingress, secret, hosts) in wanted {
             let name = (Arc::clone(&ingress.namespace), Arc::clone(&secret));
-            // A Secret that was not asked for yet is neither good nor bad.
+            // The Secret has not been fetched yet: keep its previous certificate, if any, and do not warn.
             let Some(pair) = objects.secrets.get(&name) else {
                 if let Some(mut known) = self.0.remove(&name) {
                     known.judge(now);
@@ -64,7 +63,7 @@ impl Keys {
         (certificates, notes)
     }
 
-    /// Whether time alone has made one good or bad since they were chosen.
+    /// Whether any certificate has become valid or expired since the last `choose`.
     pub(super) fn is_due(&self, now: i64) -> bool {
         let mut all = self.0.values();
         all.any(|known| known.validity_at(now) != known.validity)
@@ -92,7 +91,7 @@ impl Known {
         Some(life.at(now))
     }
 
-    /// Takes what was found if it is valid; what was taken before stays until something better comes.
+    /// Switches to the parsed certificate if it is valid at `now`. Otherwise the previous one stays in use.
     fn judge(&mut self, now: i64) {
         self.validity = self.validity_at(now);
         if let (Ok((key, _)), Some(Validity::Now)) = (&self.found, self.validity) {
@@ -100,7 +99,7 @@ impl Known {
         }
     }
 
-    /// What its Ingress' owner should know.
+    /// The warning for the Ingress, if the Secret has a problem.
     fn wrong(&self) -> Option<String> {
         let why = match (&self.found, self.validity) {
             (Err(why), _) => why,
@@ -114,8 +113,8 @@ impl Known {
         };
         let then = match &self.key {
             Some(key) if is_in_use(key) => "it stays in use",
-            Some(_) => "the certificate that it held before stays in use",
-            None => "its hosts have no TLS",
+            Some(_) => "the previous certificate stays in use",
+            None => "HTTPS is unavailable for its hosts",
         };
         Some(format!("{why}; {then}"))
     }
@@ -173,27 +172,27 @@ mod tests {
     #[test]
     fn a_certificate_is_judged_again_when_its_time_comes() {
         let (first, next) = (pair((2, 5)), pair((4, 8)));
-        let bad: Pair = Err("there is no such Secret".into());
+        let bad: Pair = Err("not found".into());
         let cases = [
             (
                 1,
                 &first,
                 None,
-                "the certificate is not valid yet; its hosts have no TLS",
+                "the certificate is not valid yet; HTTPS is unavailable for its hosts",
             ),
             (2, &first, Some(&first), ""),
             (
                 3,
                 &next,
                 Some(&first),
-                "not valid yet; the certificate that it held before",
+                "not valid yet; the previous certificate stays in use",
             ),
             (4, &next, Some(&next), ""),
             (
                 5,
                 &bad,
                 Some(&next),
-                "no such Secret; the certificate that it held before",
+                "not found; the previous certificate stays in use",
             ),
             (6, &next, Some(&next), ""),
             (
@@ -206,7 +205,7 @@ mod tests {
                 10,
                 &first,
                 Some(&next),
-                "has expired; the certificate that it held before",
+                "has expired; the previous certificate stays in use",
             ),
         ];
         let mut keys = Keys::default();

@@ -1,5 +1,5 @@
-//! Watches Ingresses and classes, and reads the Secrets that they name: at once when an Ingress
-//! changes, and again and again, because a node may read such a Secret but not watch it.
+//! Watches Ingresses and IngressClasses, and fetches the Secrets that they refer to. A node may get such a Secret but
+//! not watch it, so Secrets are polled. A newly referenced Secret is fetched immediately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,10 +19,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{File, Objects, Pair};
 use crate::route;
 
-/// A changed certificate is in use within this.
+/// Polling interval for Secrets. A changed certificate takes effect within this time.
 const SECRETS_AGAIN: Duration = Duration::from_secs(10);
 
-/// Events that wait to be taken in; a watch that is faster waits.
+/// Capacity of the queue of watch events. When it is full, the watches wait.
 const QUEUE: usize = 256;
 
 const KINDS: [Kind; 2] = [Kind::Ingress, Kind::IngressClass];
@@ -39,7 +39,7 @@ struct Known {
     missing: BTreeSet<&'static str>,
 }
 
-/// Keeps the objects up to date for as long as it is polled.
+/// Publishes the current objects in `shown` until the future is dropped.
 pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
     let (tell, mut told) = mpsc::channel(QUEUE);
     let mut watches = JoinSet::new();
@@ -70,12 +70,13 @@ pub(crate) async fn follow(client: Client, shown: watch::Sender<Arc<Objects>>) {
         }
         let only_new = changed && !is_first;
         if std::mem::take(&mut is_first) {
-            // Secrets from the agent's state file stay if the servers go away again before they are read.
+            // Start from the Secrets in the agent's state file, in case the servers become unreachable before the
+            // first fetch.
             let saved = Arc::clone(&shown.borrow());
             known.secrets.clone_from(&saved.secrets);
             known.passwords.clone_from(&saved.passwords);
         }
-        // An Ingress that names a new Secret is shown with it, not before it.
+        // Fetch Secrets first, so that an Ingress is never published without the Secret that it refers to.
         let renewed = known.read_secrets(&client, only_new).await;
         if changed || renewed {
             shown.send_replace(Arc::new(known.objects()));
@@ -105,8 +106,7 @@ impl Known {
         }
     }
 
-    /// Reads the Secrets in use; after a change only those that were not read before. Whether any
-    /// is different now.
+    /// Fetches the referenced Secrets, or with `only_new` just those not fetched before. Returns whether any changed.
     async fn read_secrets(&mut self, client: &Client, only_new: bool) -> bool {
         let objects = self.objects();
         let (ingresses, classes) = (&objects.ingresses, &objects.classes);
@@ -133,10 +133,10 @@ impl Known {
     }
 }
 
-/// What is read of a Secret, or why it is of no use.
+/// The data extracted from a Secret, or why the Secret is unusable.
 type Read<T> = Result<T, Arc<str>>;
 
-/// Reads the Secrets that are wanted, and forgets others. Whether any is different now.
+/// Fetches the `wanted` Secrets and drops all others from `known`. Returns whether any fetched Secret changed.
 async fn renew<T: PartialEq>(
     known: &mut BTreeMap<super::Name, Read<T>>,
     wanted: BTreeSet<super::Name>,
@@ -150,7 +150,7 @@ async fn renew<T: PartialEq>(
         if only_new && known.contains_key(&name) {
             continue;
         }
-        // Without the servers, what is known stays.
+        // If the fetch fails, keep the cached value.
         if let Some(found) = get(client, &name).await {
             let found = found.and_then(|secret| read(&secret));
             if known.get(&name) != Some(&found) {
@@ -162,14 +162,14 @@ async fn renew<T: PartialEq>(
     renewed
 }
 
-/// A Secret; nothing if the servers do not answer.
+/// Fetches a Secret. Returns `None` on a failure that is worth retrying, such as unreachable servers.
 async fn get(client: &Client, (namespace, name): &super::Name) -> Option<Read<Value>> {
     let key = Key::new(Kind::Secret, namespace, name);
     match client.get_opt::<Value>(&key).await {
         Ok(Some(secret)) => Some(Ok(secret)),
-        Ok(None) => Some(Err("there is no such Secret".into())),
+        Ok(None) => Some(Err("not found".into())),
         Err(error) if error.is(skiff_api::Reason::Forbidden) => Some(Err(
-            "there is no such Secret, or this gateway may not read it".into(),
+            "not found, or this gateway is not allowed to read it".into(),
         )),
         Err(error) => {
             tracing::debug!(%namespace, %name, %error, "cannot read a Secret; will retry");
@@ -188,9 +188,9 @@ fn file(secret: &Value) -> File {
 
 fn field(secret: &Value, name: &str) -> File {
     let text = secret.get("data").and_then(|data| data.get(name)?.as_str());
-    let text = text.ok_or_else(|| Arc::from(format!("it has no {name}")))?;
+    let text = text.ok_or_else(|| Arc::from(format!("key {name} is missing")))?;
     let decoded = STANDARD.decode(text);
-    decoded.map_err(|_| format!("its {name} is not base64").into())
+    decoded.map_err(|_| format!("key {name} is not valid base64").into())
 }
 
 fn take<T: WireType>(known: &mut BTreeMap<Name, T>, event: Event) {
@@ -215,7 +215,7 @@ fn put<T: WireType>(known: &mut BTreeMap<Name, T>, value: Value) {
             known.insert(name, object);
         }
         Err(error) => {
-            tracing::error!(?name, %error, "an object cannot be read; it is left out");
+            tracing::error!(?name, %error, "cannot parse object; ignoring it");
             known.remove(&name);
         }
     }
@@ -245,10 +245,10 @@ async fn watch_kind(client: Client, kind: Kind, tell: mpsc::Sender<(Kind, Event)
                     return;
                 }
             }
-            Err(error) if failing => tracing::debug!(%kind, %error, "still cannot watch"),
+            Err(error) if failing => tracing::debug!(%kind, %error, "watch is still failing"),
             Err(error) => {
                 failing = true;
-                tracing::warn!(%kind, %error, "cannot watch; will retry");
+                tracing::warn!(%kind, %error, "watch failed; will retry");
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Notes about Ingresses become Events. Their names come from what they say, so that several
-//! gateways that see the same make one Event of it.
+//! Creates Events for warnings about Ingresses. An Event's name is a hash of its content, so several gateways with the
+//! same warning create only one Event.
 
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -12,7 +12,7 @@ use crate::route::Note;
 /// The longest message that Kubernetes keeps in an event, in characters.
 const MESSAGE_MAX: usize = 1024;
 
-/// Sends notes until the last sender is gone.
+/// Creates an Event for each warning until all senders are dropped.
 pub(crate) async fn tell(client: Client, host: String, mut notes: mpsc::Receiver<Note>) {
     while let Some(note) = notes.recv().await {
         let event = event(&note, &host, &jiff::Timestamp::now().to_string());
@@ -24,7 +24,7 @@ pub(crate) async fn tell(client: Client, host: String, mut notes: mpsc::Receiver
         match sent {
             Ok(_) => {}
             Err(error) if error.is(Reason::AlreadyExists) => {}
-            Err(error) => tracing::debug!(%error, ingress = %note.ingress, "event not sent"),
+            Err(error) => tracing::debug!(%error, ingress = %note.ingress, "cannot create Event"),
         }
     }
 }
@@ -35,7 +35,7 @@ fn event(note: &Note, host: &str, now: &str) -> Value {
     let mut hash = hex::encode(digest(&SHA256, told.as_bytes()));
     hash.truncate(16);
     let message: String = note.message.chars().take(MESSAGE_MAX).collect();
-    // `2026-01-02T03:04:05Z`: Kubernetes' older time has no fraction.
+    // Event timestamps have no fractional seconds: `2026-01-02T03:04:05Z`.
     let seconds = now
         .split_once('.')
         .map_or(now.to_owned(), |(whole, _)| format!("{whole}Z"));

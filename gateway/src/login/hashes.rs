@@ -1,31 +1,31 @@
-//! The forms in which `htpasswd` and `openssl passwd` keep passwords: bcrypt, MD5 (`apr1`) and SHA-1.
-//! MD5 and SHA-1 are weak; they are here because most files are full of them.
+//! The password hash formats of `htpasswd` and `openssl passwd`: bcrypt, MD5 (`apr1`) and SHA-1. MD5 and SHA-1 are
+//! weak, but most existing files use them.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-/// The highest cost of bcrypt: a second or so for each password.
+/// Maximum accepted bcrypt cost: about one second per check.
 const COST_MAX: u32 = 14;
 
-/// What is kept of a password.
+/// A parsed password hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Hash {
-    /// All of it, as bcrypt writes it.
+    /// The complete bcrypt string.
     Bcrypt(Box<str>),
-    /// `$apr1$SALT$HASH`, or `$1$…`, which differs by that only.
+    /// `$apr1$SALT$HASH` or `$1$SALT$HASH`. The two differ only in the prefix.
     Md5 {
         magic: &'static str,
         salt: Box<str>,
         hash: Box<str>,
     },
-    /// `{SHA}`, and `{SSHA}` with a salt.
+    /// `{SHA}`, or the salted `{SSHA}`.
     Sha1 { hash: Box<[u8]>, salt: Box<[u8]> },
 }
 
 impl Hash {
-    /// Reads one; `None` if it has another form.
+    /// Parses a hash. Returns `None` if the format is unsupported.
     pub(super) fn read(text: &str) -> Option<Self> {
         for magic in ["$apr1$", "$1$"] {
             if let Some((salt, hash)) = text
@@ -34,7 +34,7 @@ impl Hash {
             {
                 return Some(Self::Md5 {
                     magic,
-                    // More of it never counted.
+                    // MD5-crypt uses only the first eight characters of the salt.
                     salt: salt.chars().take(8).collect(),
                     hash: hash.into(),
                 });
@@ -55,7 +55,7 @@ impl Hash {
         is_bcrypt.then(|| Self::Bcrypt(text.into()))
     }
 
-    /// Whether this is the password.
+    /// Whether `password` matches this hash.
     pub(super) fn is_of(&self, password: &[u8]) -> bool {
         match self {
             Self::Bcrypt(hash) => bcrypt::verify(password, hash).unwrap_or(false),
@@ -68,7 +68,7 @@ impl Hash {
     }
 }
 
-/// A thousand rounds of MD5, as FreeBSD's `crypt` had them first.
+/// FreeBSD's MD5-crypt algorithm, with 1,000 rounds.
 fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
     let salt = salt.as_bytes();
     let mut sum = Md5::digest([password, salt, password].concat());
@@ -101,7 +101,7 @@ fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
     let at = |place: usize| sum.get(place).copied().map_or(0, u32::from);
     let mut text = String::with_capacity(22);
     for place in 0..5 {
-        // The last of the five begins again at the front.
+        // The fifth group takes byte 5, because the digest has no byte 16.
         let third = if place == 4 { 5 } else { place + 12 };
         let bits = at(place) << 16 | at(place + 6) << 8 | at(third);
         push_letters(&mut text, bits, 4);
@@ -110,7 +110,7 @@ fn md5_crypt(password: &[u8], magic: &str, salt: &str) -> String {
     text
 }
 
-/// Writes six bits as one letter, the lowest first.
+/// Appends `count` characters of crypt's base64 alphabet, least significant six bits first.
 fn push_letters(text: &mut String, mut bits: u32, count: usize) {
     const LETTERS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
     for _ in 0..count {

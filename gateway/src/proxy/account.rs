@@ -1,4 +1,5 @@
-//! What is told of a request: counted when its answer begins, logged when its answer ends.
+//! Per-request metrics and access logging. A request is counted when its response starts and logged when the response
+//! ends.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,21 +15,21 @@ use crate::live::LiveRoute;
 use crate::metrics;
 use crate::serve::{Activity, Turn};
 
-/// The account of one request; a connection is busy for as long as one of its accounts is open.
+/// Tracks one request. Its connection counts as busy until this value is dropped.
 pub(crate) struct Account {
     connection: Arc<Connection>,
     began: Instant,
     live: Option<Arc<LiveRoute>>,
     version: metrics::Version,
-    /// Whether that was chosen, and not what a request has that came to no choice.
+    /// Whether `version` was chosen for this request, rather than left at its default.
     is_chosen: bool,
     sent_bytes: u64,
     request_id: HeaderValue,
-    /// Whether the client can hold up this answer by itself.
+    /// With HTTP/2, the client can stall this one response through flow control.
     is_http2: bool,
-    /// While it does.
+    /// Set while the response waits for the client to read.
     waiting: Option<Turn>,
-    /// Only if somebody reads the log.
+    /// Present only if the access log is enabled.
     entry: Option<Box<Entry>>,
 }
 
@@ -78,7 +79,7 @@ impl Account {
         }
     }
 
-    /// A try goes to an endpoint.
+    /// Records an attempt at `endpoint`.
     pub(super) fn tried(&mut self, endpoint: std::net::SocketAddr) {
         if let Some(entry) = &mut self.entry {
             entry.tries += 1;
@@ -86,14 +87,14 @@ impl Account {
         }
     }
 
-    /// It is tried again.
+    /// Counts a retry.
     pub(super) fn retried(&self) {
         if let Some(live) = &self.live {
             live.stats.retries.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// The head of an answer is there.
+    /// Records the response status, once the response headers are available.
     pub(super) fn answered(&mut self, code: StatusCode) {
         let after = self.began.elapsed();
         self.connection.worker.shared.totals.answered(code);
@@ -117,7 +118,7 @@ impl Account {
         }
     }
 
-    /// The gateway answers itself.
+    /// Records a response that the gateway generated itself.
     pub(super) fn refused(&mut self, refusal: &Refusal) {
         if let (Refusal::Limited(_), Some(live)) = (refusal, &self.live) {
             live.stats.limited.fetch_add(1, Ordering::Relaxed);
@@ -128,27 +129,27 @@ impl Account {
         self.answered(refusal.code());
     }
 
-    /// Bytes of the answer's body go to the client.
+    /// Counts body bytes sent to the client.
     pub(crate) fn sent(&mut self, bytes: usize) {
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         self.sent_bytes = self.sent_bytes.saturating_add(bytes);
     }
 
-    /// Nothing more of the answer goes out until the client takes it.
+    /// Marks an HTTP/2 response as waiting for the client to read.
     pub(crate) fn waits(&mut self) {
         if self.is_http2 && self.waiting.is_none() {
             self.waiting = Some(self.connection.activity.wait());
         }
     }
 
-    /// The client takes more.
+    /// Marks the response as no longer waiting for the client.
     pub(crate) fn goes_on(&mut self) {
         if let Some(turn) = self.waiting.take() {
             self.connection.activity.go_on(turn);
         }
     }
 
-    /// The answer does not come to its end.
+    /// Records that the response was aborted.
     pub(crate) fn broke(&mut self) {
         if let Some(entry) = &mut self.entry {
             entry.reason = Some("answer-broke-off");

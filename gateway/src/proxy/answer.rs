@@ -1,5 +1,5 @@
-//! What the gateway says itself, when there is no service's answer to pass on. Each has its reason
-//! in one word in a header, and in a sentence in the body.
+//! Responses that the gateway generates itself: errors, redirects, CORS preflights and ACME challenges. The reason is
+//! given as a keyword in a header and as a sentence in the body.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,56 +14,55 @@ use crate::body::Reply;
 use crate::route::Backend;
 use crate::upstream::Trouble;
 
-/// The header with the reason.
+/// The header that carries the reason keyword.
 const REASON: HeaderName = HeaderName::from_static("x-skiff-reason");
 
-/// Why a request is not passed on, or its answer not passed back.
+/// Why the gateway responds itself instead of proxying a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// `CONNECT`, which is for proxies of another kind.
+    /// `CONNECT`, which only forward proxies support.
     Method,
-    /// No host, or none that could be one.
+    /// The host is missing or invalid.
     Host,
-    /// Services may disagree on which path it is.
+    /// The path is ambiguous: servers could interpret it differently.
     Path,
-    /// No Ingress has such a path.
+    /// No Ingress matches the host and path.
     NoRoute,
-    /// It has to be asked for with TLS, at this address.
+    /// Redirect to this HTTPS URL.
     Redirect(String),
-    /// It has to be asked for at this address.
+    /// Redirect configured by an annotation.
     Moved(StatusCode, HeaderValue),
-    /// Nobody may come from the client's address.
+    /// The client's address is not allowed.
     Source,
-    /// A certificate authority asks, and this is the answer.
+    /// The key authorization for an ACME HTTP-01 challenge.
     Proof(Arc<str>),
-    /// A browser asks whether it may ask; the headers say it.
+    /// A CORS preflight request. The caller adds the CORS headers.
     Preflight,
-    /// A password is needed, as the header says it.
+    /// Authentication is required. Holds the `WWW-Authenticate` value.
     Login(HeaderValue),
     /// Too many passwords are being checked.
     LoginBusy,
-    /// A password is needed, and there are none.
+    /// Authentication is required, but the password Secret is unavailable.
     NoAccounts,
-    /// The client asks too often; it should wait so long.
+    /// The client exceeded the rate limit and should wait this long.
     Limited(Duration),
-    /// The body is larger than allowed.
+    /// The request body exceeds the size limit.
     TooLarge,
-    /// The client stopped sending, or took too long.
+    /// The client aborted the request body or sent it too slowly.
     Body,
-    /// Nobody serves the backend.
+    /// The backend has no usable endpoint.
     Nobody(Option<Backend>, Trouble),
-    /// No endpoint could be reached, or it hung up.
+    /// No endpoint could be reached, or the endpoint closed the connection.
     Unreachable(Backend),
-    /// An endpoint did not answer in time.
+    /// The endpoint did not respond in time.
     Late(Backend),
-    /// The service wants another protocol than the client.
+    /// The client requested a WebSocket, but the backend uses HTTP/2.
     Upgrade(Backend),
-    /// The client wants another protocol, and sends a body in this one.
+    /// A WebSocket upgrade request has a body.
     UpgradeBody,
 }
 
 impl Refusal {
-    /// The code.
     pub(crate) fn code(&self) -> StatusCode {
         match self {
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
@@ -86,7 +85,7 @@ impl Refusal {
         }
     }
 
-    /// The reason in a word.
+    /// The keyword for the `x-skiff-reason` header and the access log.
     pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Method => "method-not-allowed",
@@ -114,41 +113,41 @@ impl Refusal {
 
     fn sentence(&self) -> String {
         match self {
-            Self::Method => "This method is not for a gateway.".to_owned(),
-            Self::Host => "The request names no valid host.".to_owned(),
-            Self::Path => "The path has an encoded form of `..` in it.".to_owned(),
+            Self::Method => "The gateway does not support this method.".to_owned(),
+            Self::Host => "The Host header is missing or invalid.".to_owned(),
+            Self::Path => "The path is ambiguous: it has an encoded `..` or separator.".to_owned(),
             Self::NoRoute => "No Ingress has a rule for this host and path.".to_owned(),
-            Self::Redirect(to) => format!("This is served with TLS only: {to}"),
+            Self::Redirect(to) => format!("HTTPS is required: {to}"),
             Self::Moved(_, to) => {
                 let to = String::from_utf8_lossy(to.as_bytes());
-                format!("This is somewhere else: {to}")
+                format!("Redirecting to {to}")
             }
-            Self::Source => "Nobody may ask for this from your address.".to_owned(),
+            Self::Source => "Access from your IP address is not allowed.".to_owned(),
             Self::Proof(answer) => answer.to_string(),
             Self::Preflight => String::new(),
-            Self::Login(_) => "This needs a user and a password.".to_owned(),
-            Self::LoginBusy => "Too many people are logging in.".to_owned(),
+            Self::Login(_) => "A user name and password are required.".to_owned(),
+            Self::LoginBusy => "Too many logins are in progress. Try again later.".to_owned(),
             Self::NoAccounts => "The Secret with the passwords cannot be read.".to_owned(),
-            Self::Limited(_) => "You ask too often.".to_owned(),
-            Self::TooLarge => "The body of the request is larger than allowed.".to_owned(),
-            Self::Body => "The body of the request did not come to its end.".to_owned(),
+            Self::Limited(_) => "Rate limit exceeded.".to_owned(),
+            Self::TooLarge => "The request body exceeds the size limit.".to_owned(),
+            Self::Body => "The request body was incomplete or timed out.".to_owned(),
             Self::Nobody(Some(backend), trouble) => format!("{backend}: {trouble}."),
             Self::Nobody(None, trouble) => format!("The route has no backend: {trouble}."),
             Self::Unreachable(backend) => {
-                format!("{backend}: no pod could be reached, or it hung up.")
+                format!("{backend}: no pod could be reached, or the pod closed the connection.")
             }
-            Self::Late(backend) => format!("{backend}: no answer came in time."),
+            Self::Late(backend) => format!("{backend}: timed out waiting for a response."),
             Self::Upgrade(backend) => {
-                format!("{backend}: the service's port does not speak HTTP/1.1.")
+                format!("{backend}: WebSockets need HTTP/1.1, but the service port uses HTTP/2.")
             }
-            Self::UpgradeBody => "A request for another protocol may have no body.".to_owned(),
+            Self::UpgradeBody => "An upgrade request must not have a body.".to_owned(),
         }
     }
 
-    /// The answer; to a HEAD request without its body.
+    /// Builds the response. With `is_head`, the body is omitted.
     pub(crate) fn answer(&self, is_head: bool) -> Response<Reply> {
         if let Self::Preflight = self {
-            // That code has no body, and no length of one.
+            // A 204 response must have neither a body nor a `Content-Length`.
             let mut response = Response::new(Reply::Own(Bytes::new()));
             *response.status_mut() = self.code();
             return response;

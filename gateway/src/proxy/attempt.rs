@@ -1,4 +1,4 @@
-//! Sending a request to an endpoint, and to another one if that failed and may be repeated.
+//! Sends a request to an endpoint, and retries at another endpoint if the retry policy allows it.
 
 mod failed;
 
@@ -23,35 +23,35 @@ use crate::live::LiveRoute;
 use crate::serve::Worker;
 use crate::upstream::{Driven, Endpoint, Lease, Link, Protocol, Shared, Socket, Stream, Upstream};
 
-/// Who sends, for whom and where to.
+/// The context shared by all attempts of one request.
 pub(super) struct Attempts<'a> {
     pub(super) worker: &'a Arc<Worker>,
     pub(super) live: &'a LiveRoute,
     pub(super) upstream: &'a Upstream,
     pub(super) host: &'a HeaderValue,
-    /// The endpoint that the client has had before.
+    /// The request's session affinity, if any.
     pub(super) again: Option<Again>,
-    /// How long the head of an answer may take.
+    /// Timeout for the response headers.
     pub(super) head_max: Duration,
 }
 
-/// An answer that is on its way back.
+/// An endpoint's response that is being returned to the client.
 pub(super) struct Passing {
     pub(super) response: Response<Carried>,
     pub(super) lease: Lease,
     pub(super) pause_max: Duration,
 }
 
-/// What follows its head.
+/// What follows the response headers.
 pub(super) enum Carried {
-    /// A body.
+    /// An ordinary response body.
     Body(Source),
-    /// Whatever both sides like.
+    /// An upgraded connection, and the bytes already read from it.
     Tunnel((Socket, Bytes)),
 }
 
 impl Passing {
-    /// The answer as the client gets it.
+    /// Converts this into the response for the client. For an upgrade, hands the tunnel to the client connection.
     pub(super) fn finish(self, account: Account) -> Response<Reply> {
         let (head, carried) = self.response.into_parts();
         let body = match carried {
@@ -67,7 +67,7 @@ impl Passing {
 }
 
 impl Attempts<'_> {
-    /// Sends a request until it is answered or may not be sent again.
+    /// Sends the request until an endpoint responds or no retry is allowed.
     pub(super) async fn send(
         &self,
         request: Request<Payload>,
@@ -113,7 +113,7 @@ impl Attempts<'_> {
             };
             let again = failed.request.or_else(|| spare?.request());
             let may = retry::may(failed.failure, &asked);
-            // A kept connection that was closed meanwhile cost the service nothing.
+            // Retrying after a stale pooled connection adds no load to the service, so it does not use the budget.
             let is_free = failed.failure == Failure::Stale && !fresh;
             match again {
                 Some(again) if may && (is_free || self.upstream.spend_retry()) => next = again,
@@ -148,7 +148,7 @@ impl Attempts<'_> {
         }
     }
 
-    /// One try at one endpoint.
+    /// Makes one attempt at one endpoint. With `fresh`, it opens a new connection instead of using the pool.
     async fn once(
         &self,
         lease: &Lease,
@@ -171,7 +171,7 @@ impl Attempts<'_> {
     ) -> Result<Response<Source>, Failed> {
         let (endpoint, id) = (&lease.endpoint, self.worker.id);
         if request.body().size_hint().exact().is_none() {
-            // Said explicitly, or hyper takes a GET to have no body.
+            // Without this header, hyper assumes that a GET request has no body.
             let chunked = HeaderValue::from_static("chunked");
             request.headers_mut().insert(TRANSFER_ENCODING, chunked);
         }
@@ -228,15 +228,15 @@ impl Attempts<'_> {
         Ok(response.map(Source::Shared))
     }
 
-    /// A new connection.
+    /// Opens a new HTTP/1.1 connection.
     pub(super) async fn open(&self, endpoint: &Endpoint) -> std::io::Result<Box<Link>> {
         Link::over(self.connect(endpoint).await?).await
     }
 
-    /// A place on a new connection, which others may use as well.
+    /// Opens a new HTTP/2 connection, reserves a stream on it and adds the connection to the pool.
     async fn open_shared(&self, endpoint: &Endpoint) -> std::io::Result<Stream> {
         let shared = Shared::over(self.connect(endpoint).await?, endpoint.address).await?;
-        // Before others can fill it.
+        // Reserve the stream before other requests can use up the connection.
         let stream = shared.enter().ok_or(std::io::ErrorKind::ResourceBusy)?;
         endpoint.share(self.worker.id, &shared);
         Ok(stream)
@@ -247,7 +247,7 @@ impl Attempts<'_> {
         Socket::connect(endpoint.address, timeout, &self.worker.shared.places).await
     }
 
-    /// HTTP/2 has the host in the address.
+    /// Converts the request to HTTP/2, which carries the host in the URI instead of a `Host` header.
     fn absolute(&self, request: &mut Request<Payload>) {
         *request.version_mut() = Version::HTTP_2;
         let mut parts = std::mem::take(request.uri_mut()).into_parts();
@@ -260,7 +260,7 @@ impl Attempts<'_> {
         request.headers_mut().remove(TRANSFER_ENCODING);
     }
 
-    /// Waits for an answer's head; the time begins again as long as the request's body moves.
+    /// Waits for the response headers. The timeout restarts as long as the request body makes progress.
     async fn in_time<T>(
         &self,
         mut answer: impl Future<Output = T> + Unpin,

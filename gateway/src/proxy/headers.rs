@@ -1,5 +1,5 @@
-//! Headers that a proxy changes: what is between two neighbours ends here, and what the service
-//! should know of the client is added. Pure.
+//! Rewrites headers for proxying: removes hop-by-hop headers and adds the forwarding headers that describe the client.
+//! Pure.
 
 #[cfg(test)]
 mod tests;
@@ -17,18 +17,18 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
-/// No header of HTTP: programs behind CGI take it for the proxy that they shall use.
+/// Not a standard header. CGI programs would use its value as their outbound proxy ("httpoxy").
 const PROXY: HeaderName = HeaderName::from_static("proxy");
-/// The header that names a request through all services.
+/// The header that identifies a request across services.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// The longest request id that is taken over from a client.
+/// Maximum length of a request ID accepted from a client.
 const REQUEST_ID_MAX: usize = 128;
 
-/// Headers that the gateway adds to a request, and some to spare: room for them is made at once.
+/// Capacity reserved in one step for the headers that the gateway adds, with some spare.
 const ADDED: usize = 8;
 
-/// What a connection's client is called in headers, made once.
+/// The forwarding header values of a client connection, computed once.
 #[derive(Debug)]
 pub(crate) struct Via {
     pub(crate) tls: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Via {
     proto: HeaderValue,
     /// `for=…;proto=…`.
     forwarded: String,
-    /// The host that was asked for last, and `Forwarded` with it: a client mostly stays with one.
+    /// Cache of the last requested host and its `Forwarded` value. A client rarely changes hosts.
     last: Mutex<Option<(HeaderValue, HeaderValue)>>,
 }
 
@@ -57,7 +57,7 @@ impl Via {
         }
     }
 
-    /// What `Forwarded` says of a request to a host.
+    /// The `Forwarded` value for a request to `host`.
     fn forwarded(&self, host: &HeaderValue) -> Option<HeaderValue> {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((same, forwarded)) = &*last
@@ -68,18 +68,18 @@ impl Via {
         let name = String::from_utf8_lossy(host.as_bytes());
         let forwarded = format!("{};host=\"{name}\"", self.forwarded);
         let forwarded = HeaderValue::from_str(&forwarded).ok()?;
-        // Copied: the client's shares the memory of its whole head.
+        // Copy the bytes: a clone would keep the buffer of the whole request head alive.
         let host = HeaderValue::from_bytes(host.as_bytes()).ok()?;
         *last = Some((host, forwarded.clone()));
         Some(forwarded)
     }
 }
 
-/// The host that a request names; `None` if that can't be one.
+/// The request's host, or `None` if it is missing, repeated or invalid.
 pub(super) fn host(head: &Parts) -> Option<HeaderValue> {
     let mut named = head.headers.get_all(header::HOST).iter();
     let host = match (head.uri.authority(), named.next()) {
-        // The address counts more than the header (RFC 9112, 3.2.2).
+        // The URI's authority takes precedence over the `Host` header (RFC 9112, 3.2.2).
         (Some(authority), _) => HeaderValue::from_str(authority.as_str()).ok()?,
         (None, Some(host)) => host.clone(),
         (None, None) => return None,
@@ -89,14 +89,14 @@ pub(super) fn host(head: &Parts) -> Option<HeaderValue> {
     valid.then_some(host)
 }
 
-/// Whether this says that it is a call of gRPC: `application/grpc`, and what may follow that.
+/// Whether the content type is `application/grpc`, with an optional suffix or parameters.
 pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE);
     let rest = kind.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
     rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
 }
 
-/// Makes a head say how long the body is that follows it, whatever the client's head said.
+/// Sets `Content-Length` to the actual body length, overriding the client's value. Removes it if the length is unknown.
 pub(super) fn frame(headers: &mut HeaderMap, length: Option<u64>) {
     match length {
         Some(0) if !headers.contains_key(header::CONTENT_LENGTH) => {}
@@ -109,7 +109,7 @@ pub(super) fn frame(headers: &mut HeaderMap, length: Option<u64>) {
     }
 }
 
-/// Makes a request's head what an endpoint should get.
+/// Rewrites the request head for forwarding to an endpoint.
 pub(super) fn forward(head: &mut Parts, via: &Via, host: &HeaderValue, id: HeaderValue) {
     let wants_trailers = head
         .headers
@@ -121,11 +121,11 @@ pub(super) fn forward(head: &mut Parts, via: &Via, host: &HeaderValue, id: Heade
     if wants_trailers {
         headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
-    // The gateway has answered it itself.
+    // The gateway handles `Expect: 100-continue` itself.
     headers.remove(header::EXPECT);
     headers.insert(header::HOST, host.clone());
-    // What the client says of itself may be a lie, and is replaced rather than added to: many
-    // services believe the first of a list.
+    // Clients can forge forwarding headers. Replace them instead of appending, because many services trust the first
+    // entry.
     remove(headers, is_claim);
     headers.insert(FORWARDED_FOR, via.address.clone());
     headers.insert(FORWARDED_PROTO, via.proto.clone());
@@ -138,13 +138,13 @@ pub(super) fn forward(head: &mut Parts, via: &Via, host: &HeaderValue, id: Heade
     head.uri = origin_form(&head.uri);
 }
 
-/// The path and query alone.
+/// Reduces a URI to its path and query.
 fn origin_form(uri: &Uri) -> Uri {
     let path = uri.path_and_query().cloned();
     Uri::from(path.unwrap_or(PathAndQuery::from_static("/")))
 }
 
-/// HTTP/2 may send cookies apart; HTTP/1.1 may not.
+/// Merges `Cookie` headers into one. HTTP/2 allows several, HTTP/1.1 does not.
 fn join_cookies(headers: &mut HeaderMap) {
     let mut all = headers.get_all(header::COOKIE).iter();
     if all.next().is_none() || all.next().is_none() {
@@ -160,7 +160,8 @@ fn join_cookies(headers: &mut HeaderMap) {
     }
 }
 
-/// Whether a header says who asks, or where: only a proxy may. Some services take `_` for `-`.
+/// Whether this is a forwarding header, which only a proxy may set. Also matches `_` in place of `-`, because some
+/// services treat them alike.
 fn is_claim(name: &HeaderName) -> bool {
     const PREFIX: &[u8] = b"x-forwarded-";
     let name = name.as_str().as_bytes();
@@ -176,7 +177,7 @@ fn is_claim(name: &HeaderName) -> bool {
     }
 }
 
-/// Removes headers by their names. Most heads have none of them, so that looking comes first.
+/// Removes the headers whose name matches `which`. Allocates nothing in the usual case that none matches.
 fn remove(headers: &mut HeaderMap, which: impl Fn(&HeaderName) -> bool) {
     let found: Vec<HeaderName> = headers.keys().filter(|name| which(name)).cloned().collect();
     for name in found {
@@ -184,7 +185,7 @@ fn remove(headers: &mut HeaderMap, which: impl Fn(&HeaderName) -> bool) {
     }
 }
 
-/// Removes what is meant for the next neighbour only (RFC 9110, 7.6.1).
+/// Removes hop-by-hop headers (RFC 9110, 7.6.1).
 pub(super) fn end_hop(headers: &mut HeaderMap) {
     if headers.contains_key(header::CONNECTION) {
         let named: Vec<HeaderName> = headers
@@ -212,14 +213,14 @@ pub(super) fn end_hop(headers: &mut HeaderMap) {
     remove(headers, |name| ENDS_HERE.contains(name));
 }
 
-/// The client's request id, if it is one that can be passed on.
+/// The client's request ID, if it is valid and can be forwarded.
 pub(super) fn request_id(headers: &HeaderMap) -> Option<HeaderValue> {
     let id = headers.get(REQUEST_ID)?;
     let fits = !id.is_empty() && id.len() <= REQUEST_ID_MAX;
     (fits && id.as_bytes().iter().all(u8::is_ascii_graphic)).then(|| id.clone())
 }
 
-/// A request id out of any 128 bits.
+/// Formats 128 random bits as a hexadecimal request ID.
 pub(super) fn new_request_id(chance: u128) -> HeaderValue {
     let mut text = [0; 32];
     for (place, byte) in text.chunks_exact_mut(2).zip(chance.to_be_bytes()) {

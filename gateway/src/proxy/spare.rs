@@ -1,19 +1,18 @@
-//! What it takes to send a request once more. Most are answered at once, so that it must cost little
-//! to keep and may cost more to use.
+//! A copy of a request for retries. Few requests are retried, so the copy is cheap to make and slower to restore.
 
 use http::header::{HeaderName, HeaderValue};
 use http::{Method, Request, Uri, Version};
 
 use crate::body::Payload;
 
-/// A request without a body. Its headers are copied as text: copies of the parsed ones would each be
-/// counted with the client's head.
+/// A copy of a request without a body. The headers are copied into one buffer, because cloning each would update the
+/// reference count of the client's request head.
 pub(super) struct Spare {
     method: Method,
     uri: Uri,
     version: Version,
     text: Vec<u8>,
-    /// How long each name is, and the value behind it.
+    /// The lengths of each header's name and value in `text`.
     lengths: Vec<(usize, usize)>,
 }
 
@@ -37,7 +36,7 @@ impl Spare {
         }
     }
 
-    /// The request; `None` cannot be, as its headers were headers before.
+    /// Rebuilds the request. Never `None` in practice, because the headers were valid when copied.
     pub(super) fn request(self) -> Option<Request<Payload>> {
         let mut request = Request::new(Payload::none());
         *request.method_mut() = self.method;

@@ -1,5 +1,5 @@
-//! Requests of Ingresses that ask for more than to be passed on: whether they may come, what they become,
-//! and what their answers get. What is decided is decided in `route` and `login`; here it is done.
+//! The slow path for Ingresses with optional features: redirects, access control, CORS, rewrites and session cookies.
+//! The decisions are made in `route` and `login`.
 
 use std::net::IpAddr;
 
@@ -15,8 +15,8 @@ use crate::live::LiveRoute;
 use crate::login::Denied;
 use crate::route::{Extras, PathKind};
 
-/// Forwards a request as far as it may go. `added` gets the headers that its answer has to have, whoever
-/// gives that.
+/// Applies the route's optional features and forwards the request. `added` receives the headers that the response must
+/// have, even if the gateway generates it.
 pub(super) async fn serve(
     connection: &Connection,
     routed: &Routed,
@@ -33,7 +33,7 @@ pub(super) async fn serve(
         && let Some(changed) = rewrite.of(head.uri.path(), head.uri.query())
     {
         head.uri = changed.parse::<Uri>().map_err(|_| Refusal::Path)?;
-        // Groups that were harmless apart may be `..` together, and lead out of the target.
+        // Capture groups that are harmless separately can combine into `..` and escape the rewrite target.
         let made = head.uri.clone();
         clean_path(&mut head.uri)?;
         if head.uri != made {
@@ -56,7 +56,7 @@ pub(super) async fn serve(
     Ok(passing)
 }
 
-/// Answers what needs no pod, and turns away who may not come.
+/// Applies redirects, address rules, CORS and authentication. `Err` is the response to send instead of forwarding.
 async fn admit(
     connection: &Connection,
     live: &LiveRoute,
@@ -78,7 +78,7 @@ async fn admit(
         let asks = head
             .headers
             .contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
-        // Browsers ask without the password that they would bring.
+        // Respond before authentication: browsers send preflight requests without credentials.
         if head.method == Method::OPTIONS && asks {
             return Err(Refusal::Preflight);
         }
@@ -92,13 +92,13 @@ async fn admit(
             Denied::Busy => Refusal::LoginBusy,
             Denied::NoAccounts => Refusal::NoAccounts,
         })?;
-        // It is the gateway's, and no pod's business.
+        // The credentials are for the gateway and must not reach the pod.
         head.headers.remove(header::AUTHORIZATION);
     }
     Ok(())
 }
 
-/// The endpoint that a request should get: the one that its cookie names, or that of its group.
+/// The request's affinity: its session cookie if it has one, otherwise its `upstream-hash-by` hash.
 pub(super) fn again(client: IpAddr, live: &LiveRoute, head: &Parts) -> Option<Again> {
     let extras = live.route.settings.extras.as_ref()?;
     let named = extras.session.as_ref().and_then(|session| {
@@ -112,8 +112,8 @@ pub(super) fn again(client: IpAddr, live: &LiveRoute, head: &Parts) -> Option<Ag
     })
 }
 
-/// Gives an answer the headers that it has to have. Of cookies there may be several; what a service says
-/// itself about origins would contradict.
+/// Merges `added` into the response headers. `Set-Cookie` and `Vary` are appended. The CORS headers replace the
+/// service's own, which could contradict them.
 pub(super) fn add(headers: &mut HeaderMap, added: HeaderMap) {
     for (name, value) in &added {
         if name == header::SET_COOKIE || name == header::VARY {

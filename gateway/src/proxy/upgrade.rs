@@ -1,5 +1,5 @@
-//! Requests that turn their connection into a WebSocket: when the service agrees, both connections
-//! become one tunnel of bytes.
+//! WebSocket upgrades. If the endpoint accepts the upgrade, the client and upstream connections are joined into a byte
+//! tunnel.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -21,31 +21,29 @@ use crate::body::{Payload, Source};
 use crate::serve::Tracked;
 use crate::upstream::{Driven, Lease, Link, Protocol, Socket};
 
-/// Bytes read at once in each direction.
+/// Copy buffer size for each direction.
 const BUFFER: usize = 8 * 1024;
 
-/// How often a tunnel is looked at: whether something moves in it.
+/// How often a tunnel is checked for activity.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// How long an endpoint that has agreed may take to be ready.
+/// Timeout for taking over the upstream connection after a 101 response.
 const SWITCH_MAX: Duration = Duration::from_secs(5);
 
 /// The endpoint's side of a tunnel.
 pub(crate) struct Tunnel {
     stream: Socket,
-    /// What the endpoint said already.
+    /// Bytes already read from the endpoint after its 101 response.
     read: Bytes,
     pause_max: Duration,
     _lease: Lease,
     account: Account,
 }
 
-/// The one protocol that a connection may become. Another HTTP inside of a tunnel would pass all rules
-/// by.
+/// The only protocol that upgrades may use. Tunneling HTTP (such as h2c) would bypass all routing and access rules.
 const WEBSOCKET: HeaderValue = HeaderValue::from_static("websocket");
 
-/// Whether a request wants its connection to become a WebSocket, and nothing else that a service could
-/// choose instead.
+/// Whether the request asks for a WebSocket upgrade and offers no other protocol.
 pub(super) fn is_wanted(head: &Parts) -> bool {
     let says_so = |value: &HeaderValue| {
         let text = value.to_str().unwrap_or_default();
@@ -59,14 +57,14 @@ pub(super) fn is_wanted(head: &Parts) -> bool {
         && names_websocket(&head.headers)
 }
 
-/// Whether `Upgrade` is there once and has this one word.
+/// Whether there is exactly one `Upgrade` header and its value is `websocket`.
 fn names_websocket(headers: &HeaderMap) -> bool {
     let mut all = headers.get_all(header::UPGRADE).iter();
     let is_one = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(WEBSOCKET.as_bytes());
     all.next().is_some_and(is_one) && all.next().is_none()
 }
 
-/// Asks an endpoint to switch.
+/// Sends the upgrade request to an endpoint.
 pub(super) async fn switch(
     connection: &Connection,
     attempts: &Attempts<'_>,
@@ -107,7 +105,8 @@ pub(super) async fn switch(
     })
 }
 
-/// A connection to any endpoint: it becomes the tunnel, so that a kept one is of no use.
+/// Opens a new connection to an endpoint, with retries. The pool is bypassed because the tunnel consumes the
+/// connection.
 async fn connect(
     attempts: &Attempts<'_>,
     account: &mut Account,
@@ -160,12 +159,12 @@ impl Tunnel {
     }
 }
 
-/// Carries bytes both ways until a side is done or both are silent for too long.
+/// Copies bytes in both directions until the connection ends or the idle timeout expires.
 pub(crate) async fn carry(mut client: Tracked, early: Bytes, mut tunnel: Tunnel, place: &Place) {
     let activity = client.activity();
     let before = activity.written_bytes();
     exchange(&mut client, early, &mut tunnel, place).await;
-    // However it ended: most clients leave without a word.
+    // Count the bytes after an error too: most clients disconnect without a clean close.
     let sent = activity.written_bytes().wrapping_sub(before);
     tunnel
         .account

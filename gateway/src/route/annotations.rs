@@ -1,6 +1,7 @@
-//! What annotations say about an Ingress: `gateway.skiff.io/…`, and those of ingress-nginx that mean the same.
-//! A value that can't be understood changes nothing and is told; so is a name that nobody knows. Where
-//! that would leave out a protection, the Ingress is not served.
+//! Parses the annotations of an Ingress: `gateway.skiff.io/…` and their ingress-nginx equivalents.
+//!
+//! An unknown annotation or invalid value is ignored with a warning. If that annotation restricts access, the Ingress
+//! is not served at all.
 
 mod canary;
 mod nginx;
@@ -22,33 +23,33 @@ use super::{Backend, Canary, IngressRef, Note, Rate, Settings};
 
 pub(super) use self::special::Special;
 
-/// What is said of a name that means nothing here.
+/// The message for an unknown annotation.
 pub(super) const UNKNOWN: &str = "this gateway has no such annotation";
 
-/// By these, other software is asked for certificates. Most that it is asked by comes from elsewhere.
+/// Annotations that request a certificate from cert-manager. They are common in manifests written for other clusters.
 const CERT_MANAGER: [&str; 3] = [
     "cert-manager.io/cluster-issuer",
     "cert-manager.io/issuer",
     "kubernetes.io/tls-acme",
 ];
 
-/// More tries than this help nobody.
+/// Maximum value of the `retries` annotation.
 const RETRIES_MAX: u8 = 10;
 
-/// More at once than this is no limit any more.
+/// Maximum burst size. A larger burst would make the rate limit meaningless.
 const BURST_MAX: u32 = 1_000_000;
 
-/// The longest part of a value that is told, in characters: some are whole programs.
+/// Maximum characters of a value quoted in a warning. Some values are entire configuration snippets.
 const TOLD_MAX: usize = 80;
 
-/// What was read of one Ingress.
+/// The parsed annotations of one Ingress.
 #[derive(Debug, Default)]
 pub(super) struct Read {
     pub(super) settings: Arc<Settings>,
     pub(super) special: Special,
-    /// Why nothing of it may be served.
+    /// If set, the Ingress must not be served, for this reason.
     pub(super) refused: Option<Arc<str>>,
-    /// By the stable backend.
+    /// Keyed by the stable backend.
     canaries: BTreeMap<Backend, Canary>,
     pub(super) notes: Vec<Note>,
 }
@@ -59,7 +60,7 @@ impl Read {
     }
 }
 
-/// What was understood so far, and what was not.
+/// Parser state: the settings and errors collected so far.
 struct Draft {
     settings: Settings,
     canary: Parts,
@@ -70,7 +71,7 @@ struct Draft {
     faults: Vec<String>,
 }
 
-/// Reads an Ingress whose paths lead to these services.
+/// Parses the annotations of an Ingress. `stable` holds the backends that its rules refer to.
 pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Backend>) -> Read {
     let annotations = ingress.metadata.annotations.as_ref();
     let tls = ingress.spec.as_ref().and_then(|spec| spec.tls.as_ref());
@@ -82,7 +83,7 @@ pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Back
         refused: None,
         faults: Vec::new(),
     };
-    // Skiff's own come last: they count more.
+    // Apply Skiff's annotations last, so that they override those of ingress-nginx.
     for prefix in [nginx::PREFIX, PREFIX] {
         for (name, value) in annotations.into_iter().flatten() {
             if let Some(short) = name.strip_prefix(prefix) {
@@ -108,7 +109,9 @@ pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Back
         let asked = |name: &&&str| annotations.is_some_and(|all| all.contains_key(**name));
         let foreign = CERT_MANAGER.iter().filter(asked);
         draft.faults.extend(foreign.map(|name| {
-            format!("{name}: Skiff does not read it; {ACME}=true asks for a certificate")
+            format!(
+                "{name}: Skiff ignores this annotation; set {ACME}=true to request a certificate"
+            )
         }));
     }
     let notes = draft.faults.into_iter().map(|message| Note {
@@ -126,7 +129,7 @@ pub(super) fn read(ingress: &Ingress, whose: &IngressRef, stable: &BTreeSet<Back
 }
 
 impl Draft {
-    /// Takes an annotation, which is called `short` without its prefix.
+    /// Applies one annotation and records any error. `short` is `name` without its prefix.
     fn take(&mut self, name: &str, short: &str, value: &str) {
         let taken = if name.starts_with(PREFIX) {
             self.set(short, value)
@@ -139,13 +142,13 @@ impl Draft {
         let told: String = value.chars().take(TOLD_MAX).collect();
         let mut fault = format!("{name}: {told:?}: {why}");
         if protects(short) && !["false", "off", ""].contains(&value) {
-            fault += "; nothing is served without this protection";
+            fault += "; the Ingress is not served because this annotation restricts access";
             self.refused.get_or_insert_with(|| fault.as_str().into());
         }
         self.faults.push(fault);
     }
 
-    /// Takes one of Skiff's own.
+    /// Applies a `gateway.skiff.io/` annotation.
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let settings = &mut self.settings;
         match name {
@@ -157,15 +160,15 @@ impl Draft {
             "retries" => settings.retries = number(value, RETRIES_MAX)?,
             "rate-limit" => settings.rate = Some(rate(value)?),
             "rate-limit-burst" => {
-                // The rate itself comes first in the order of names.
+                // Annotations are sorted by name, so `rate-limit` has already been applied.
                 let rate = settings
                     .rate
                     .as_mut()
-                    .ok_or("there is no valid rate-limit")?;
+                    .ok_or("requires a valid rate-limit annotation")?;
                 rate.burst = number(value, BURST_MAX)?.max(1);
             }
             "redirect-https" => settings.redirect_https = yes(value)?,
-            // The servers do what it asks for.
+            // The servers act on this annotation. The gateway only validates it.
             "acme" => {
                 yes(value)?;
             }
@@ -178,7 +181,7 @@ impl Draft {
     }
 }
 
-/// Whether an annotation keeps somebody out. One that is not understood must not let everybody in.
+/// Whether an annotation restricts access. An invalid one must fail closed.
 fn protects(name: &str) -> bool {
     name.starts_with("auth-") || name.ends_with("-source-range") || name == "enable-modsecurity"
 }
@@ -209,9 +212,9 @@ fn duration_or_zero(value: &str) -> Result<Duration, String> {
     duration(value)
 }
 
-/// A size like `512Ki`, `10Mi` or `1Gi`, or plain bytes; `0` for any size.
+/// Parses a size such as `512Ki`, `10Mi`, `1Gi` or a number of bytes. `0` means no limit.
 fn bytes(value: &str) -> Result<Option<u64>, String> {
-    let wrong = || "must be a size like 512Ki, 10Mi or 1Gi, or 0 for any".to_owned();
+    let wrong = || "must be a size like 512Ki, 10Mi or 1Gi, or 0 for no limit".to_owned();
     let digits = value
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(value.len());
@@ -228,7 +231,7 @@ fn bytes(value: &str) -> Result<Option<u64>, String> {
     Ok((count > 0).then_some(count))
 }
 
-/// `10/s` or `600/m`; as many may come at once as in a second, unless a burst is named.
+/// Parses a rate such as `10/s` or `600/m`. The burst defaults to the requests of one second.
 fn rate(value: &str) -> Result<Rate, String> {
     let wrong = || "must be a rate like 10/s or 600/m".to_owned();
     let (count, unit) = value.split_once('/').ok_or_else(wrong)?;

@@ -1,4 +1,4 @@
-//! From Ingress objects to the table. The oldest Ingress wins where two want the same path.
+//! Builds the routing table from Ingresses. If two define the same host and path, the older one wins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::{
     Backend, Canary, IngressRef, Note, PathKind, Pattern, PortRef, Rewrite, Route, Table, is_ours,
 };
 
-/// Makes the table of all Ingresses that are this gateway's, and says what is wrong with them.
+/// Builds the table from the Ingresses that this gateway serves. Also returns the warnings about them.
 #[must_use]
 pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSet<Note>) {
     let mut builder = Builder::default();
@@ -22,15 +22,15 @@ pub fn build(ingresses: &[Ingress], classes: &[IngressClass]) -> (Table, BTreeSe
     for (ingress, whose) in &ours {
         builder.rules(ingress, whose);
     }
-    // What no rule names comes after every rule, whoever wrote it.
+    // Add default backends last, so that the explicit rules of every Ingress take precedence.
     for (ingress, whose) in &ours {
         builder.defaults(ingress, whose);
     }
     (builder.table, builder.notes)
 }
 
-/// The Secrets that the TLS sections of this gateway's Ingresses name, with the hosts they are for;
-/// no host means every host that has no Secret of its own.
+/// The TLS Secrets of this gateway's Ingresses, each with its hosts. A Secret without hosts is the default for hosts
+/// that have no Secret.
 #[must_use]
 pub fn tls_secrets(
     ingresses: &[Ingress],
@@ -57,7 +57,7 @@ pub fn tls_secrets(
     found
 }
 
-/// The Secrets with the passwords that this gateway's Ingresses ask for.
+/// The basic auth Secrets that this gateway's Ingresses refer to.
 #[must_use]
 pub fn login_secrets(
     ingresses: &[Ingress],
@@ -73,7 +73,7 @@ pub fn login_secrets(
     ours.into_iter().filter_map(named).collect()
 }
 
-/// This gateway's Ingresses, the oldest first, and by name where two are of the same second.
+/// This gateway's Ingresses in order of precedence: by creation time, then by name, with ingress-nginx canaries last.
 fn in_order<'a>(
     ingresses: &'a [Ingress],
     classes: &[IngressClass],
@@ -92,7 +92,8 @@ fn in_order<'a>(
     ours
 }
 
-/// A canary of ingress-nginx is meant for a share of another Ingress's requests. It never takes that one's routes.
+/// Whether this is an ingress-nginx canary. It duplicates another Ingress's rules and must never take over those
+/// routes.
 fn is_canary(ingress: &Ingress) -> bool {
     let all = ingress.metadata.annotations.as_ref();
     all.and_then(|all| all.get("nginx.ingress.kubernetes.io/canary"))
@@ -100,7 +101,7 @@ fn is_canary(ingress: &Ingress) -> bool {
 }
 
 impl IngressRef {
-    /// What an Ingress is called.
+    /// The reference to `ingress`.
     #[must_use]
     pub fn of(ingress: &Ingress) -> Self {
         let text = |text: &Option<String>| Arc::from(text.as_deref().unwrap_or_default());
@@ -155,7 +156,7 @@ impl Builder {
         let kind = match at.path_type.as_str() {
             _ if read.special.has_patterns => PathKind::Pattern,
             "Exact" => PathKind::Exact,
-            // What is specific to this implementation is: the same as Prefix.
+            // `ImplementationSpecific` is treated as `Prefix`.
             _ => PathKind::Prefix,
         };
         let path = at
@@ -198,12 +199,15 @@ impl Builder {
             && let Some(known) = self.table.routes.get(known)
             && kind != PathKind::Default
         {
-            let message = format!("{words} is served by the older Ingress {}", known.ingress);
+            let message = format!(
+                "{words} is already served by the older Ingress {}",
+                known.ingress
+            );
             self.note(whose, "DuplicateRoute", message);
         }
     }
 
-    /// Who serves what leads to a backend, and who some of it.
+    /// Resolves an Ingress backend to the stable backend and its canary, if any.
     fn backends(
         &mut self,
         whose: &IngressRef,
@@ -211,7 +215,7 @@ impl Builder {
         wire: &IngressBackend,
     ) -> (Result<Backend, Arc<str>>, Option<Canary>) {
         if let Some(why) = &read.refused {
-            // It was told with the annotations.
+            // The annotation parser has already emitted the warning.
             return (Err(Arc::clone(why)), None);
         }
         let mut backend = backend(&whose.namespace, wire);
@@ -227,8 +231,8 @@ impl Builder {
         (backend, canary)
     }
 
-    /// An Ingress' default backend serves what none of its rules names at its hosts; one without
-    /// rules, or with rules for every host, serves what nobody names.
+    /// Adds the default backend for each host in the Ingress's rules. If there are no rules, or a rule has no host, it
+    /// applies to all hosts.
     fn defaults(&mut self, ingress: &Ingress, whose: &IngressRef) {
         let (Some(spec), Some(read)) = (ingress.spec.as_ref(), self.read.get(whose).cloned())
         else {
@@ -260,7 +264,7 @@ fn words(route: &Route) -> String {
     format!("{}{}", route.host.as_deref().unwrap_or("*"), route.path)
 }
 
-/// The services that an Ingress' paths lead to.
+/// The backends that an Ingress refers to, including its default backend.
 fn services(ingress: &Ingress) -> BTreeSet<Backend> {
     let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
     let Some(spec) = &ingress.spec else {
@@ -277,11 +281,11 @@ fn services(ingress: &Ingress) -> BTreeSet<Backend> {
 
 fn backend(namespace: &str, wire: &IngressBackend) -> Result<Backend, Arc<str>> {
     let Some(service) = &wire.service else {
-        return Err("a resource as a backend is not supported; name a service".into());
+        return Err("resource backends are not supported; use a service backend".into());
     };
     let no_port = || {
         Arc::from(format!(
-            "service {} has no port in the backend",
+            "the backend for service {} has no valid port",
             service.name
         ))
     };

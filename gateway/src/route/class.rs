@@ -1,4 +1,5 @@
-//! Which Ingresses are this gateway's, of typed objects.
+//! Decides from the IngressClasses which Ingresses this gateway serves. Adapts typed objects to the shared logic in
+//! `skiff_api`.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use skiff_api::gateway::{self, Class, DEFAULT_CLASS, OLD_CLASS};

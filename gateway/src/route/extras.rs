@@ -1,5 +1,5 @@
-//! What only some Ingresses ask for: who may come, which cookies and headers answers get, where requests
-//! are sent instead. The others have none of it, and their requests pay nothing for it. Pure.
+//! Optional Ingress features: redirects, access control, CORS and session affinity. They add no cost to the requests of
+//! Ingresses that do not use them. Pure.
 
 mod cors;
 mod grouping;
@@ -15,22 +15,22 @@ pub use grouping::Grouping;
 pub use session::Session;
 pub use sources::AddressRules;
 
-/// What an Ingress asks for beside its [`Settings`](super::Settings).
+/// The optional features of an Ingress, in addition to its [`Settings`](super::Settings).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extras {
-    /// Where every request is sent instead.
+    /// Redirects every request, with this status and location.
     pub redirect: Option<(StatusCode, HeaderValue)>,
-    /// Where a request for `/` is sent instead.
+    /// Redirects requests for `/` to this location.
     pub app_root: Option<HeaderValue>,
-    /// Who may come.
+    /// Allowed and denied client addresses.
     pub sources: AddressRules,
-    /// What browsers let the pages of other hosts do.
+    /// The CORS policy.
     pub cors: Option<Cors>,
-    /// Whose passwords are asked for.
+    /// Basic authentication.
     pub login: Option<Login>,
-    /// How a client gets the same pod again.
+    /// Session affinity by cookie.
     pub session: Option<Session>,
-    /// Which requests get the same pod.
+    /// Consistent hashing by a request attribute (`upstream-hash-by`).
     pub grouping: Option<Grouping>,
 }
 
@@ -39,6 +39,6 @@ pub struct Extras {
 pub struct Login {
     /// The Secret with users and passwords, in the namespace of the Ingress.
     pub secret: Arc<str>,
-    /// What a browser asks for: the value of `WWW-Authenticate`.
+    /// The `WWW-Authenticate` value of 401 responses.
     pub challenge: HeaderValue,
 }

@@ -1,20 +1,19 @@
-//! The path that a request means: without `.` and `..`, before any rule looks at it (RFC 3986, 5.2.4 and
-//! 6.2.2.3). Otherwise `/pub/../admin` would be let through as something below `/pub`, and be `/admin`
-//! for the service.
+//! Removes `.` and `..` segments from a request path before routing (RFC 3986, 5.2.4 and 6.2.2.3). Otherwise
+//! `/pub/../admin` would match a rule for `/pub`, while the service would read it as `/admin`.
 
 use std::borrow::Cow;
 
-/// A path that servers understand differently: some take an encoded slash, a backslash or what follows
-/// a semicolon for the end of `..`, others do not.
+/// A path that servers interpret differently. Some treat an encoded slash, a backslash or a semicolon as the end of a
+/// `..` segment, and others do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ambiguous;
 
-/// The path without dot segments, also without those whose dots are encoded.
+/// Removes dot segments from a path, including percent-encoded ones.
 ///
 /// # Errors
-/// [`Ambiguous`] if it depends on the server whether there is one.
+/// [`Ambiguous`] if only some servers would see a dot segment.
 pub fn without_dots(path: &str) -> Result<Cow<'_, str>, Ambiguous> {
-    // Nearly all paths have nothing of this.
+    // Fast path: almost no path contains these characters.
     if !path.contains("/.") && !path.contains(['%', '\\']) {
         return Ok(Cow::Borrowed(path));
     }
@@ -42,7 +41,7 @@ pub fn without_dots(path: &str) -> Result<Cow<'_, str>, Ambiguous> {
     Ok(Cow::Owned(format!("/{}", kept.join("/"))))
 }
 
-/// How many dots a segment consists of: one, two, or none if it is anything else.
+/// Returns 1 for a `.` segment, 2 for `..` and 0 for any other.
 fn dots(segment: &str) -> Result<usize, Ambiguous> {
     let plain = segment.replace("%2e", ".").replace("%2E", ".");
     match plain.as_str() {

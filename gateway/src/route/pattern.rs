@@ -1,15 +1,14 @@
-//! Paths that are regular expressions, and paths that become others, as ingress-nginx has them.
-//! Pure. An expression takes a time that grows with the path alone, whatever somebody writes.
+//! Regular expression paths and path rewrites, compatible with ingress-nginx. Pure. Matching takes linear time in the
+//! path length for any expression.
 
 use regex::{Regex, RegexBuilder};
 
 use super::spelling;
 
-/// The largest expression as it is in memory: far more than any that people write.
+/// Memory limit for a compiled expression. Realistic expressions need far less.
 const BYTES_MAX: usize = 256 * 1024;
 
-/// A path that is a regular expression. It is compared from the beginning of a path on, and upper and
-/// lower case are the same.
+/// A regular expression path. It is anchored at the start of the request path and is case-insensitive.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     text: Box<str>,
@@ -25,10 +24,10 @@ impl PartialEq for Pattern {
 impl Eq for Pattern {}
 
 impl Pattern {
-    /// Reads one.
+    /// Compiles an expression.
     ///
     /// # Errors
-    /// A sentence that says what is wrong with it.
+    /// A message for the user if the expression is invalid or too large.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let regex = RegexBuilder::new(&format!("^(?:{text})"))
             .case_insensitive(true)
@@ -40,7 +39,7 @@ impl Pattern {
             let why = if is_large {
                 "is too large"
             } else {
-                "is no regular expression that the gateway knows"
+                "is not a supported regular expression"
             };
             format!("the path {text:?} {why}")
         })?;
@@ -50,28 +49,28 @@ impl Pattern {
         })
     }
 
-    /// As it was written.
+    /// The source text of the expression.
     pub(super) fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether a plain path is one of these.
+    /// Whether the normalized `path` matches.
     pub(super) fn fits(&self, path: &str) -> bool {
         self.regex.is_match(path)
     }
 }
 
-/// What a path becomes: text, and groups of the expression that it fits.
+/// A rewrite target: literal text with references to capture groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Target {
-    /// Each part of the text, and the group that follows it.
+    /// Each piece of literal text, and the capture group that follows it.
     parts: Vec<(Box<str>, Option<usize>)>,
-    /// The place of the part in which the query begins.
+    /// The index in `parts` at which the query starts.
     query: Option<usize>,
 }
 
 impl Target {
-    /// Reads `/new/$2`.
+    /// Parses a target such as `/new/$2`.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         if !text.starts_with('/') {
             return Err("must be a path that begins with /".to_owned());
@@ -100,7 +99,7 @@ fn read_parts(text: &str, parts: &mut Vec<(Box<str>, Option<usize>)>) -> Result<
         let group = piece.chars().next().and_then(|digit| digit.to_digit(10));
         let group = group.and_then(|group| usize::try_from(group).ok());
         let Some(group) = group.filter(|group| *group > 0) else {
-            return Err("of variables, only $1 to $9 are supported".to_owned());
+            return Err("only the variables $1 to $9 are supported".to_owned());
         };
         parts.push((before.into(), Some(group)));
         before = piece.get(1..).unwrap_or_default();
@@ -109,7 +108,7 @@ fn read_parts(text: &str, parts: &mut Vec<(Box<str>, Option<usize>)>) -> Result<
     Ok(())
 }
 
-/// What the requests of a route are changed to.
+/// The path rewrite of a route.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rewrite {
     pub(super) pattern: Pattern,
@@ -117,7 +116,7 @@ pub struct Rewrite {
 }
 
 impl Rewrite {
-    /// The new path and query of a request, spelled as a URL; `None` if the path does not fit.
+    /// The rewritten, percent-encoded path and query. Returns `None` if the path does not match.
     #[must_use]
     pub fn of(&self, path: &str, query: Option<&str>) -> Option<String> {
         let plain = spelling::plain(path);
@@ -147,7 +146,7 @@ impl Rewrite {
     }
 }
 
-/// A query may have question marks of its own.
+/// Percent-encodes a query. Unlike a path, a query may contain `?`.
 fn query_coded(text: &str) -> String {
     let parts: Vec<String> = text.split('?').map(spelling::coded).collect();
     parts.join("?")

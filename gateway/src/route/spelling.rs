@@ -1,16 +1,15 @@
-//! One path, however it is spelled: `/%C3%BCber` is `/über` (RFC 3986, 6.2.2). Rules and requests are
-//! compared in their plain form, so that no other spelling of a path leads around a rule for it.
+//! Path normalization: `/%C3%BCber` equals `/über` (RFC 3986, 6.2.2). Rules and requests are compared in normalized
+//! form, so that a different encoding cannot bypass a rule.
 //!
-//! Two characters keep their code, because they would mean something else without it: `%2F` separates
-//! no elements, and `%25` begins no other code. So nothing is decoded twice. Several slashes are one: most
-//! servers take them so, and rules have no others.
+//! `%2F` and `%25` stay encoded. Decoding them would create a new segment or a new escape sequence, and nothing must be
+//! decoded twice. Repeated slashes are merged, as most servers do; rule paths never contain them.
 
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-/// A path with its characters in place of their codes, and codes only where there must be some.
+/// Normalizes a path: merges repeated slashes and decodes all percent-escapes except `%2F`, `%25` and invalid UTF-8.
 pub(super) fn plain(path: &str) -> Cow<'_, str> {
-    // Nearly all paths are plain.
+    // Fast path: almost no path contains escapes.
     if !path.contains('%') {
         return single(Cow::Borrowed(path));
     }
@@ -28,7 +27,7 @@ pub(super) fn plain(path: &str) -> Cow<'_, str> {
         }
         match code {
             Some(b'/') => bytes.extend_from_slice(b"%2F"),
-            // A sign that begins no code is a character.
+            // A `%` that starts no valid escape is a literal percent sign.
             Some(b'%') | None => bytes.extend_from_slice(b"%25"),
             Some(byte) => bytes.push(byte),
         }
@@ -43,7 +42,7 @@ pub(super) fn plain(path: &str) -> Cow<'_, str> {
     single(Cow::Owned(text))
 }
 
-/// The path with one slash in the place of several.
+/// Merges repeated slashes.
 fn single(path: Cow<'_, str>) -> Cow<'_, str> {
     if !path.contains("//") {
         return path;
@@ -58,8 +57,8 @@ fn single(path: Cow<'_, str>) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// What some servers make of a plain path: an encoded slash and a backslash are slashes, and an element ends at a
-/// semicolon. `None` if there is nothing of this.
+/// How lenient servers read a normalized path: `%2F` and backslash are slashes, and a semicolon ends a segment. Returns
+/// `None` if the path has none of these.
 pub(super) fn lenient(plain: &str) -> Option<String> {
     if !plain.contains("%2F") && !plain.contains(['\\', ';']) {
         return None;
@@ -72,7 +71,7 @@ pub(super) fn lenient(plain: &str) -> Option<String> {
     Some(single(Cow::Owned(names.join("/"))).into_owned())
 }
 
-/// The byte that two digits mean.
+/// Parses two hexadecimal digits.
 fn byte(digits: &[u8]) -> Option<u8> {
     digits.iter().try_fold(0, |value: u8, digit| {
         let digit = char::from(*digit).to_digit(16)?;
@@ -82,7 +81,7 @@ fn byte(digits: &[u8]) -> Option<u8> {
     })
 }
 
-/// A plain path as a URL has it: every character that may not stand there by its code.
+/// Percent-encodes a normalized path for use in a URL.
 pub(super) fn coded(path: &str) -> String {
     let mut text = String::with_capacity(path.len());
     for byte in path.bytes() {

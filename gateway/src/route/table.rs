@@ -1,41 +1,40 @@
-//! The table of all routes, and how a request finds its own: by its host, then by its path.
+//! The routing table and route lookup: first by host, then by path.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 use super::{Ambiguous, PathKind, Pattern, Route, RouteId, spelling};
 
-/// The paths of one host, all in their plain spelling.
+/// The routes of one host, keyed by normalized path.
 #[derive(Clone, Debug, Default)]
 struct Paths {
     exact: HashMap<Box<str>, RouteId>,
-    /// Without the slash at their end.
+    /// Keys have no trailing slash.
     prefix: HashMap<Box<str>, RouteId>,
-    /// The length of the longest prefix: longer beginnings of a path need no look.
+    /// The length of the longest key in `prefix`. Lookups skip longer prefixes of the request path.
     longest: usize,
-    /// The longest text first, and of those that are as long the last by the alphabet: so has
-    /// ingress-nginx them.
+    /// Ordered as in ingress-nginx: longest expression first, then reverse alphabetical.
     patterns: Vec<(Pattern, RouteId)>,
 }
 
-/// All routes, ready to be asked.
+/// All routes, indexed for lookup.
 #[derive(Clone, Debug, Default)]
 pub struct Table {
     /// The routes, the oldest Ingress first.
     pub routes: Vec<Route>,
     hosts: HashMap<Box<str>, Paths>,
-    /// By what follows the first label.
+    /// Keyed by the domain after `*.`.
     wildcards: HashMap<Box<str>, Paths>,
     any: Paths,
 }
 
 impl Table {
-    /// The route of a request. A host's own rules go before those of a wildcard, and these before
-    /// rules without a host; whatever has no path here is looked for at the next of them.
+    /// Finds the route of a request. Tries the rules of the exact host, then of a wildcard host, then those without a
+    /// host.
     ///
     /// # Errors
-    /// [`Ambiguous`] if servers differ about the path, and another route has what some of them read: its
-    /// passwords would not be asked for.
+    /// [`Ambiguous`] if a lenient server would read the path as belonging to a different route. The request could
+    /// otherwise bypass that route's authentication.
     pub fn find(&self, host: &str, path: &str) -> Result<Option<RouteId>, Ambiguous> {
         let (mut host, path) = (Cow::Borrowed(without_port(host)), spelling::plain(path));
         if host.bytes().any(|byte| byte.is_ascii_uppercase()) {
@@ -59,8 +58,8 @@ impl Table {
             .or_else(|| self.any.find(path))
     }
 
-    /// Adds a route, unless there is one for the same host and path: that one is returned.
-    /// `pattern` is its path, where that is one.
+    /// Adds a route. If one with the same host and path exists, returns its ID as the error. `pattern` is the compiled
+    /// path of a regular expression route.
     pub(super) fn add(&mut self, route: Route, pattern: Option<Pattern>) -> Result<(), RouteId> {
         let id = self.routes.len();
         let paths = match route.host.as_deref() {
@@ -112,8 +111,8 @@ impl Paths {
         }
     }
 
-    /// The route of a path. Where there are regular expressions, the longest text that fits wins,
-    /// whatever is meant by it.
+    /// Finds the route of a path. Among matching literal paths and regular expressions, the one with the longest text
+    /// wins.
     fn find(&self, path: &str) -> Option<RouteId> {
         let literal = self.find_literal(path);
         if self.patterns.is_empty() {
@@ -129,16 +128,16 @@ impl Paths {
         found.or(literal.map(|(id, _)| id))
     }
 
-    /// The exact path, else the longest prefix of whole elements; and the length of its text.
+    /// Finds the exact match, or else the longest prefix match by whole segments. Also returns the matched length.
     fn find_literal(&self, path: &str) -> Option<(RouteId, usize)> {
         if let Some(exact) = self.exact.get(path) {
             return Some((*exact, path.len()));
         }
         let mut begin = path.trim_end_matches('/');
         if begin.len() > self.longest {
-            // The element that crosses the longest prefix's end can belong to no prefix.
+            // Cut the path to the longest prefix's length, and drop a segment that the cut splits: it cannot match.
             let ends_there = path.as_bytes().get(self.longest) == Some(&b'/');
-            // Where that is within a character, the element crosses the end all the same.
+            // If the cut falls inside a UTF-8 character, back up to a character boundary.
             let mut ends = (0..=self.longest).rev();
             begin = ends.find_map(|end| begin.get(..end))?;
             if !ends_there {
@@ -157,7 +156,7 @@ impl Paths {
     }
 }
 
-/// A `Host` header without its port and the dot that ends a full name.
+/// Strips the port and a trailing dot from a `Host` value.
 pub(crate) fn without_port(host: &str) -> &str {
     let name = if host.starts_with('[') {
         host.split_inclusive(']').next().unwrap_or(host)

@@ -1,5 +1,5 @@
-//! The doors: connections are taken and given to the worker that has the fewest. Who has to go when
-//! there are too many is decided by `skiff-door`.
+//! Accepts client connections and hands each to the worker with the fewest connections. At the connection limit, the
+//! connection limiter decides which one to evict.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{Shared, Worker, connection};
 
-/// A connection on its way to a worker.
+/// An accepted connection that is being handed to a worker.
 struct Arrived {
     stream: std::net::TcpStream,
     client: IpAddr,
@@ -25,22 +25,22 @@ struct Arrived {
     place: Place,
 }
 
-/// One thread and its connections.
+/// A worker thread, with its queue and its connection count.
 struct Thread {
     queue: mpsc::UnboundedSender<Arrived>,
     load: Arc<AtomicUsize>,
     thread: JoinHandle<()>,
 }
 
-/// The threads that serve connections. Each has a runtime of its own: connections never change
-/// threads, and the agent in the same process is not held up.
+/// The worker threads. Each has its own runtime, so connections never move between threads and do not delay the agent
+/// in the same process.
 pub(crate) struct Workers {
     threads: Vec<Thread>,
     door: Door,
     hurry: CancellationToken,
 }
 
-/// A door.
+/// An HTTP or HTTPS listener.
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(super) listener: TcpListener,
@@ -53,14 +53,13 @@ impl Front {
     }
 }
 
-/// Opens a door.
 pub(crate) fn listen(address: SocketAddr, tls: bool) -> io::Result<Front> {
     let listener = skiff_door::listen(address)?;
     Ok(Front { listener, tls })
 }
 
 impl Workers {
-    /// Starts so many threads, for so many connections in all.
+    /// Starts `count` threads, which together serve at most `connections_max` connections.
     pub(crate) fn start(
         count: usize,
         connections_max: usize,
@@ -82,7 +81,7 @@ impl Workers {
         }
         Ok(Self {
             threads,
-            // Nobody shows here who it is.
+            // The limiter treats all gateway clients as unauthenticated.
             door: Door::new(Limits {
                 strangers: connections_max,
                 known: 0,
@@ -91,7 +90,7 @@ impl Workers {
         })
     }
 
-    /// Takes connections at a door until `stop`.
+    /// Accepts connections on one listener until `stop`.
     pub(crate) async fn take_in(&self, front: Front, stop: &CancellationToken) {
         loop {
             let (stream, peer, place) = tokio::select! {
@@ -114,12 +113,14 @@ impl Workers {
         if let Some(thread) = self.threads.iter().min_by_key(load) {
             thread.load.fetch_add(1, Ordering::Relaxed);
             if thread.queue.send(arrived).is_err() {
-                tracing::error!("a worker of the gateway is gone");
+                tracing::error!(
+                    "cannot hand over a connection: the gateway worker thread has exited"
+                );
             }
         }
     }
 
-    /// Waits until all connections are over, `drain` at the longest. `stop` has told them to end.
+    /// Waits up to `drain` for the connections to finish, then closes the rest. Call it after cancelling `stop`.
     pub(crate) async fn finish(self, drain: Duration) {
         let (queues, threads): (Vec<_>, Vec<_>) = self
             .threads
@@ -134,10 +135,10 @@ impl Workers {
         if tokio::time::timeout(drain, &mut joined).await.is_ok() {
             return;
         }
-        tracing::info!("connections are still open; closing them");
+        tracing::info!("drain timeout expired; closing the remaining connections");
         hurry.cancel();
         if !matches!(joined.await, Ok(true)) {
-            tracing::error!("a worker of the gateway failed");
+            tracing::error!("a gateway worker thread panicked");
         }
     }
 }
@@ -161,7 +162,7 @@ impl Thread {
     }
 }
 
-/// Serves what arrives until the queue is closed and all is served, or until there is a hurry.
+/// Serves incoming connections until the queue is closed and all have finished, or until `hurry` is cancelled.
 async fn work(
     worker: Arc<Worker>,
     mut arrivals: mpsc::UnboundedReceiver<Arrived>,

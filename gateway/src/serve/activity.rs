@@ -1,4 +1,4 @@
-//! What a connection is doing, seen from outside of HTTP: whether it is idle, late or stuck.
+//! Tracks the I/O of a client connection to detect that it is idle, slow to send headers or not reading.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -7,67 +7,66 @@ use std::time::Duration;
 use super::HEAD_TIME_MAX;
 use crate::proxy::Tunnel;
 
-/// How long a client may leave what was sent to it unread.
+/// How long a client may leave response data unread.
 const UNREAD_MAX: Duration = Duration::from_secs(60);
 
-/// Answers that wait for their client are counted by the turn in which they began to. Three turns are
-/// the longest that one may wait; the fourth is the one that has just begun.
+/// Stalled responses are counted per period of this length, instead of having a timer each. A response may stall for
+/// three full periods.
 const TURN: Duration = Duration::from_secs(UNREAD_MAX.as_secs() / 3);
 
-/// As many turns as are told apart.
+/// Number of period counters: three full periods and the current one.
 const TURNS: usize = 4;
 
-/// When an answer began to wait for its client.
+/// The period in which a response started waiting for its client.
 #[derive(Debug)]
 pub(crate) struct Turn(usize);
 
-/// Counters of one connection. Its own task writes them; nothing orders them but that.
+/// The counters of one connection. Only the connection's worker thread uses them, so relaxed ordering is enough.
 #[derive(Default)]
 pub(crate) struct Activity {
-    /// Requests whose answers have not ended.
+    /// Requests whose response has not finished.
     open: AtomicU32,
     begun: AtomicU64,
     read_bytes: AtomicU64,
     written_bytes: AtomicU64,
-    /// What had been read when the last request began.
+    /// The value of `read_bytes` when the last request began or ended.
     read_at_begin: AtomicU64,
-    /// The last write could not be done.
+    /// The last write would have blocked.
     blocked: AtomicBool,
-    /// Answers of which the client takes no more for now, though the connection goes on: HTTP/2 lets
-    /// it hold up each by itself.
+    /// Number of responses stalled by HTTP/2 flow control, by the period in which they stalled.
     waiting: [AtomicU32; TURNS],
     turn: AtomicUsize,
     tunnel: Mutex<Option<Tunnel>>,
 }
 
-/// What should become of a connection.
+/// The result of checking a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Look {
-    /// It is busy.
+    /// A request or response is in progress.
     Busy,
-    /// It has nothing to do.
+    /// No request is in progress.
     Idle,
-    /// It must be closed.
+    /// The connection must be closed.
     Stuck(Stuck),
 }
 
 /// Why a connection must be closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stuck {
-    /// The head of a request takes too long.
+    /// The client did not send the request headers in time.
     Head,
     /// The client does not read.
     Unread,
 }
 
-/// What was seen at earlier looks.
+/// State carried from one check of a connection to the next.
 #[derive(Debug, Default)]
 pub(super) struct Earlier {
-    /// For how long a head has been unfinished.
+    /// How long the request headers have been incomplete.
     head: Duration,
-    /// For how long nothing could be written.
+    /// How long writes have made no progress.
     blocked: Duration,
-    /// How old the turn is.
+    /// Time since the current period started.
     turn: Duration,
     written_bytes: u64,
 }
@@ -82,7 +81,7 @@ impl Activity {
 
     pub(crate) fn end(&self) {
         self.open.fetch_sub(1, Ordering::Relaxed);
-        // What of a body came until now belongs to no next request.
+        // Body bytes read so far must not be mistaken for the start of the next request.
         let read = self.read_bytes.load(Ordering::Relaxed);
         self.read_at_begin.store(read, Ordering::Relaxed);
     }
@@ -101,7 +100,7 @@ impl Activity {
         self.blocked.store(blocked, Ordering::Relaxed);
     }
 
-    /// An answer begins to wait until its client takes more of it.
+    /// Registers a response that is waiting for the client to read.
     pub(crate) fn wait(&self) -> Turn {
         let turn = self.turn.load(Ordering::Relaxed);
         if let Some(count) = self.waiting.get(turn) {
@@ -110,14 +109,14 @@ impl Activity {
         Turn(turn)
     }
 
-    /// It waits no longer.
+    /// Unregisters a response that `wait` registered.
     pub(crate) fn go_on(&self, Turn(turn): Turn) {
         if let Some(count) = self.waiting.get(turn) {
             count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
-    /// Begins another turn when it is time; whether an answer has waited since that was the turn before.
+    /// Starts the next period when it is due. Returns whether a response has stalled for three full periods.
     fn is_held_up(&self, earlier: &mut Earlier, since: Duration) -> bool {
         earlier.turn += since;
         if earlier.turn < TURN {
@@ -133,28 +132,28 @@ impl Activity {
         false
     }
 
-    /// Bytes in both directions.
+    /// Total bytes read and written.
     pub(crate) fn moved_bytes(&self) -> u64 {
         let read = self.read_bytes.load(Ordering::Relaxed);
         read.wrapping_add(self.written_bytes())
     }
 
-    /// Bytes that went to the client.
+    /// Bytes written to the client.
     pub(crate) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether the answer to any request has not ended.
+    /// Whether any response is unfinished.
     pub(super) fn has_requests(&self) -> bool {
         self.open.load(Ordering::Relaxed) > 0
     }
 
-    /// Requests so far.
+    /// Number of requests started so far.
     pub(super) fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// The connection becomes a tunnel once the answer is out.
+    /// Stores the tunnel that takes over the connection after the 101 response is sent.
     pub(crate) fn switch(&self, tunnel: Tunnel) {
         *self.tunnel.lock().unwrap_or_else(PoisonError::into_inner) = Some(tunnel);
     }
@@ -166,7 +165,7 @@ impl Activity {
             .take()
     }
 
-    /// Judges the connection, `since` after the look before.
+    /// Checks the connection's state and timeouts. `since` is the time since the previous check.
     pub(super) fn look(&self, earlier: &mut Earlier, since: Duration) -> Look {
         if self.is_held_up(earlier, since) {
             return Look::Stuck(Stuck::Unread);
@@ -182,7 +181,7 @@ impl Activity {
             if earlier.blocked >= UNREAD_MAX {
                 return Look::Stuck(Stuck::Unread);
             }
-            // Also if the request is over: the rest of its answer waits to be written.
+            // Busy even if the request has finished: the rest of its response is still buffered.
             return Look::Busy;
         }
         earlier.blocked = Duration::ZERO;

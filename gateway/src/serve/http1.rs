@@ -1,4 +1,4 @@
-//! HTTP/1.1 on one connection, until it is idle or over.
+//! Serves HTTP/1.1 on one connection until it is idle or closed.
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -17,20 +17,19 @@ use super::presence::Presence;
 use super::{Connection, HEAD_MAX, Io, LOOK, Served, Tracked, carry};
 use crate::proxy;
 
-/// The most that is read or written at once.
+/// Maximum size of hyper's read and write buffers.
 const BUFFER_MAX: usize = 64 * 1024;
 
-/// When a connection is looked at for the first time; the next looks come later and later, up to
-/// [`LOOK`]. Whoever has asked once and asks no more gives its buffers back before many others
-/// have come, so that they can use the same memory.
+/// Delay before the first idle check. It then doubles up to [`LOOK`]. It is short so that a client with a single
+/// request releases its buffers quickly, and new connections reuse that memory.
 const LOOK_FIRST: Duration = Duration::from_millis(50);
 
-/// What is read of a client that goes on sending after its answer, and for how long.
+/// Limits, in bytes and time, for discarding what a client still sends after the response.
 const REST_MAX: usize = 64 << 20;
 const REST_TIME: Duration = Duration::from_secs(5);
 
-/// Reads away what a client still sends. A connection that is closed with something unread is broken for the
-/// client, which then sees no answer.
+/// Reads and discards the client's remaining input. Closing with unread data would reset the connection, and the client
+/// could lose the response.
 async fn let_finish(mut client: Tracked) {
     let mut buffer = vec![0; 16 << 10];
     let mut left = REST_MAX;
@@ -42,12 +41,12 @@ async fn let_finish(mut client: Tracked) {
             }
         }
     };
-    // The answer is the same whether the client came to its end or not.
+    // The connection is closed either way, so the result does not matter.
     drop(timeout(REST_TIME, reading).await);
 }
 
 fn builder() -> http1::Builder {
-    // With a number of headers of our own, hyper would allocate room for them at each request.
+    // Keep the default `max_headers`: with a custom value, hyper allocates on the heap for every request.
     let mut builder = http1::Builder::new();
     builder
         .max_header_size(HEAD_MAX)
@@ -90,8 +89,7 @@ pub(super) async fn serve(
             }
             () = &mut next_look => {}
         }
-        // Asked now and then instead of awaited: that takes a lock at each step of each connection,
-        // and it is one lock for all.
+        // Poll `stop` instead of awaiting it: awaiting takes a lock shared by all connections on every wake-up.
         if !stopping && connection.worker.stop.is_cancelled() {
             stopping = true;
             Pin::new(&mut served).graceful_shutdown();
@@ -116,8 +114,8 @@ pub(super) async fn serve(
                 return Served::Idle(io, read);
             }
             Look::Stuck(why) => {
-                tracing::debug!(client = %connection.client, ?why, "connection closed");
-                // It would hold its own connection, as the account of its request is in it.
+                tracing::debug!(client = %connection.client, ?why, "closing a stalled connection");
+                // Break a reference cycle: an unused tunnel holds its request's record, which holds this connection.
                 drop(activity.take_tunnel());
                 return Served::Over;
             }

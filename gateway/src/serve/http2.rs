@@ -1,4 +1,4 @@
-//! HTTP/2 on one connection, until it is over.
+//! Serves HTTP/2 on one connection until it is closed.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -16,16 +16,16 @@ use super::presence::Presence;
 use super::{Connection, HEAD_MAX, HEAD_TIME_MAX, IDLE_MAX, Io, LOOK, Tracked};
 use crate::proxy;
 
-/// Requests under way on one connection.
+/// Maximum concurrent streams per connection.
 const STREAMS_MAX: u32 = 128;
 
-/// Bytes of a body that may be on their way before an endpoint has taken them.
+/// Flow-control window per stream: request body bytes that may be in flight before the endpoint reads them.
 const WINDOW: u32 = 256 * 1024;
 
-/// A client that says nothing is asked whether it is there after this, and given up after as long.
+/// Keep-alive: an idle client is pinged after this time, and must reply within the same time.
 const PING: Duration = Duration::from_secs(20);
 
-/// How long others on a connection may go on beside an answer that its client does not read.
+/// How long the other streams of a connection may continue once one response is stuck unread.
 const UNREAD_MAX: Duration = Duration::from_secs(120);
 
 fn builder() -> http2::Builder<TokioExecutor> {
@@ -57,7 +57,8 @@ pub(super) async fn serve(connection: &Arc<Connection>, io: Io, place: &Place) {
             biased;
             _ = served.as_mut() => return,
             _ = looks.tick() => {
-                // Awaited, it would take a lock of all connections at each step of each.
+                // Poll `stop` instead of awaiting it: awaiting takes a lock shared by all connections on every
+                // wake-up.
                 if !ending && connection.worker.stop.is_cancelled() {
                     ending = true;
                     served.as_mut().graceful_shutdown();
@@ -67,15 +68,16 @@ pub(super) async fn serve(connection: &Arc<Connection>, io: Io, place: &Place) {
                 let rests = match activity.look(&mut earlier, LOOK) {
                     Look::Busy => now == 0,
                     Look::Idle => now == begun,
-                    // Frames that belong to no request come at any time here.
+                    // In HTTP/2, bytes outside a request are control frames, not slow headers. Count the connection as
+                    // idle.
                     Look::Stuck(Stuck::Head) => true,
                     Look::Stuck(why @ Stuck::Unread) => {
                         unread += LOOK;
                         if unread >= UNREAD_MAX {
-                            tracing::debug!(client = %connection.client, ?why, "connection closed");
+                            tracing::debug!(client = %connection.client, ?why, "closing a stalled connection");
                             return;
                         }
-                        // The other requests on it are answered; new ones get another connection.
+                        // Send GOAWAY: the other requests can finish, and new ones must use another connection.
                         if !ending {
                             ending = true;
                             served.as_mut().graceful_shutdown();

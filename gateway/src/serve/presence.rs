@@ -1,5 +1,5 @@
-//! What the door hears of a connection that is served: whether it has requests under way, and that
-//! something moves on it. Said at the looks, so that a request costs nothing for it.
+//! Reports a connection's activity to the connection limiter: whether requests are in flight and whether data moved.
+//! Runs at the periodic checks, so it adds no cost per request.
 
 use skiff_door::{Place, UnderWay};
 

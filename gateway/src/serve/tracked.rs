@@ -1,4 +1,4 @@
-//! A client's stream, with or without TLS, whose traffic is counted.
+//! A client stream, with or without TLS, that counts its traffic.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use tokio_rustls::server::TlsStream;
 
 use super::Activity;
 
-/// A client's stream.
+/// A plain or TLS connection to a client.
 pub(crate) enum Io {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Io {
-    /// Waits until there is something to read, or the end.
+    /// Waits until the socket is readable or closed.
     pub(super) async fn readable(&self) -> std::io::Result<()> {
         match self {
             Self::Plain(stream) => {
                 stream.ready(Interest::READABLE).await?;
             }
-            // What TLS has decrypted already was read before the connection became idle.
+            // Checking the socket is enough: all decrypted data was consumed before the connection became idle.
             Self::Tls(stream) => {
                 stream.get_ref().0.ready(Interest::READABLE).await?;
             }
@@ -33,10 +33,10 @@ impl Io {
     }
 }
 
-/// A stream that tells what it does.
+/// A stream that records its reads and writes in an [`Activity`].
 pub(crate) struct Tracked {
     io: Io,
-    /// What was read of it before.
+    /// Bytes that were read earlier. Reads return them first.
     early: Bytes,
     activity: Arc<Activity>,
 }
@@ -136,7 +136,7 @@ impl AsyncWrite for Tracked {
             Io::Plain(stream) => Pin::new(stream).poll_flush(context),
             Io::Tls(stream) => Pin::new(stream).poll_flush(context),
         };
-        // Asked for only when everything was written.
+        // Flush is called only after all data was written, so a completed flush means that nothing is blocked.
         self.note(&flushed);
         flushed
     }

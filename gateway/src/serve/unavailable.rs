@@ -1,4 +1,4 @@
-//! What clients get while the gateway knows no routes: 503 for HTTP, a closed connection for HTTPS.
+//! Rejects clients until the routes are loaded: HTTP gets status 503, and HTTPS connections are closed.
 
 use std::convert::Infallible;
 use std::io;
@@ -11,11 +11,12 @@ use tokio::time::{sleep, timeout};
 
 use super::Front;
 
-/// At a normal start the routes are known sooner. Until then connections wait in the listen backlog.
+/// Delay before rejecting starts. On a normal start the routes load sooner, while connections wait in the listen
+/// backlog.
 const ROUTES_WAIT: Duration = Duration::from_secs(2);
 /// How long a client has to send its request and read the response.
 const EXCHANGE_MAX: Duration = Duration::from_secs(2);
-/// Responses under way on one port. Further connections are closed at once.
+/// Maximum concurrent responses per port. Further connections are closed immediately.
 const RESPONSES_MAX: usize = 64;
 /// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -24,10 +25,12 @@ const RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\n\
     x-skiff-reason: the gateway has no routes yet: no server has answered\r\n\
     retry-after: 5\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
 
-/// Rejects connections for as long as it is polled.
+/// Rejects connections until the future is dropped.
 pub(crate) async fn reject(fronts: &[Front]) -> Infallible {
     sleep(ROUTES_WAIT).await;
-    tracing::warn!("the gateway has no routes yet; it answers 503 until a server provides them");
+    tracing::warn!(
+        "the gateway has no routes yet; responding with 503 until a server provides them"
+    );
     futures_util::future::join_all(fronts.iter().map(reject_at)).await;
     std::future::pending().await
 }

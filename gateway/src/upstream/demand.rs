@@ -1,5 +1,5 @@
-//! What the gateway does for a backend with an autoscaler: it counts requests, and holds them while no pod is ready.
-//! Any other backend pays one atomic load for each request.
+//! Autoscaler support for a backend: counts requests, and holds them while no pod is ready (scale from zero). A backend
+//! without an autoscaler costs one atomic load per request.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,19 +13,19 @@ use tokio::time::{Instant, timeout};
 
 use super::Trouble;
 
-/// Requests that are held for one backend. All of them reach the first pod at once.
+/// Maximum held requests per backend. All of them are released to the first ready pod at once.
 const HELD_MAX: usize = 256;
-/// How long a request is held. Most clients have given up by then.
+/// Maximum time that a request is held. Most clients time out sooner.
 const HOLD_MAX: Duration = Duration::from_secs(60);
-/// The time that the reported rates cover.
+/// The window over which the reported rates are averaged.
 const WINDOW: Duration = Duration::from_secs(11);
 
-/// The demand for one backend.
+/// The traffic counters and held requests of one backend.
 #[derive(Debug)]
 pub(crate) struct Demand {
     counts: AtomicBool,
     holds: AtomicBool,
-    /// Whether a pod is ready. A pod that is ending does not count.
+    /// Whether any pod is ready. Terminating pods do not count.
     ready: watch::Sender<bool>,
     places: Semaphore,
     requests: AtomicU64,
@@ -36,12 +36,12 @@ pub(crate) struct Demand {
 
 #[derive(Debug, Default)]
 struct Recent {
-    /// The three counters at the last reports, oldest first.
+    /// Requests, responses and total latency at each recent report, oldest first.
     samples: VecDeque<(Instant, [u64; 3])>,
     idle_since: Option<Instant>,
 }
 
-/// Counts the latency of a request when it is dropped, also if the client has given up.
+/// Records a request's latency when dropped, so cancelled requests count too.
 pub(crate) struct Stopwatch<'a>(&'a Demand, Instant);
 
 impl Drop for Stopwatch<'_> {
@@ -77,7 +77,8 @@ impl Demand {
         self.ready.send_replace(is_ready);
     }
 
-    /// Counts a request, and returns when it can go on. `urgent` is told when the first request is held.
+    /// Counts a request and, if holding is enabled, waits for a ready pod. Notifies `urgent` when the first request is
+    /// held.
     pub(crate) async fn admit(&self, urgent: &Notify) -> Result<Option<Stopwatch<'_>>, Trouble> {
         if !self.counts.load(Relaxed) {
             return Ok(None);
@@ -107,7 +108,7 @@ impl Demand {
         self.places.available_permits() < HELD_MAX
     }
 
-    /// Takes a sample for a report. `is_busy` says whether a request is open at a pod.
+    /// Takes a sample for a report. `is_busy` returns whether any pod has a request in flight.
     pub(super) fn traffic(&self, is_busy: impl Fn() -> bool) -> Option<Traffic> {
         let mut recent = self.counts.load(Relaxed).then(|| self.recent())?;
         let (now, is_held) = (Instant::now(), self.is_held());

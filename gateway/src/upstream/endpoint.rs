@@ -1,4 +1,4 @@
-//! One endpoint: its load, its record, and the connections that are kept to it.
+//! One endpoint: its load, failure history and connection pools.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,18 +11,18 @@ use crate::balance::Tick;
 use crate::balance::eject::{self, Ending, History};
 use crate::balance::pick::Load;
 
-/// Connections that a worker keeps to one endpoint; more than so many requests at once are rare,
-/// and each costs the pod a descriptor.
+/// Maximum idle HTTP/1.1 connections per worker and endpoint. Higher concurrency is rare, and each connection costs the
+/// pod a file descriptor.
 const KEPT_MAX: usize = 256;
 
-/// An unused connection is closed after this, in milliseconds: before most servers close it.
+/// Idle timeout of a pooled connection, in milliseconds. Shorter than that of most servers.
 const KEPT_MS: Tick = 30_000;
 
-/// Shared connections that a worker keeps to one endpoint: many times a hundred streams. Those beyond
-/// serve the request that they were made for.
+/// Maximum pooled HTTP/2 connections per worker and endpoint, each with up to 100 streams. Further connections serve
+/// only the request that opened them.
 const SHARED_MAX: usize = 64;
 
-/// Connections, the one used last at the end, and since when each is unused.
+/// Idle connections with the time at which each became idle, most recently used last.
 type Kept = Vec<(Box<Link>, Tick)>;
 
 /// One address that serves a backend.
@@ -34,7 +34,7 @@ pub(crate) struct Endpoint {
     ejected_until: AtomicU64,
     history: Mutex<History>,
     retired: AtomicBool,
-    /// By worker: connections belong to the reactor that they were made on.
+    /// One pool per worker, because a connection is bound to the runtime that created it.
     kept: Box<[Mutex<Kept>]>,
     shared: Box<[Mutex<Vec<Shared>>]>,
 }
@@ -70,7 +70,7 @@ impl Endpoint {
         self.open.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// Whether it is an endpoint no more.
+    /// Whether the endpoint has been removed from its backend.
     pub(crate) fn is_retired(&self) -> bool {
         self.retired.load(Ordering::SeqCst)
     }
@@ -89,7 +89,7 @@ impl Endpoint {
 
     pub(super) fn sweep(&self, now: Tick) {
         for kept in &self.kept {
-            // Taken from its end, so the oldest are in front.
+            // The pool is a stack, so the longest-idle connections come first.
             let mut kept = lock(kept);
             let old = kept.partition_point(|(_, since)| since + KEPT_MS <= now);
             let dropped: Vec<_> = kept.drain(..old).collect();
@@ -99,7 +99,7 @@ impl Endpoint {
         for shared in &self.shared {
             let mut shared = lock(shared);
             shared.retain(Shared::is_usable);
-            // Filled from the front: one more than needed is kept for what comes next.
+            // Streams fill the first connections first. Close the idle ones at the end, but keep one spare.
             let idle = shared.iter().rev().take_while(|one| one.is_idle()).count();
             let kept = shared.len() - idle.saturating_sub(1);
             let dropped = shared.split_off(kept);
@@ -120,11 +120,11 @@ impl Endpoint {
         self.ejected_until.store(history.until, Ordering::Relaxed);
         if !was_out && history.until > now {
             let millis = history.until - now;
-            tracing::info!(endpoint = %self.address, millis, "endpoint fails and is left out");
+            tracing::info!(endpoint = %self.address, millis, "endpoint ejected after repeated failures");
         }
     }
 
-    /// A kept connection that is still good.
+    /// Takes a usable HTTP/1.1 connection from the pool.
     pub(crate) fn take(&self, worker: usize) -> Option<Box<Link>> {
         let kept = self.kept.get(worker)?;
         loop {
@@ -135,26 +135,26 @@ impl Endpoint {
         }
     }
 
-    /// Keeps a connection for later.
+    /// Returns an HTTP/1.1 connection to the pool.
     pub(crate) fn keep(&self, worker: usize, link: Box<Link>, now: Tick) {
         let Some(kept) = self.kept.get(worker) else {
             return;
         };
         let mut kept = lock(kept);
-        // Asked under the lock: retiring takes it after it has been said.
+        // Check under the lock. `retire` sets the flag before it empties the pool, so no connection is left behind.
         if !self.is_retired() && kept.len() < KEPT_MAX {
             kept.push((link, now));
         }
     }
 
-    /// A place on a shared connection that is still good, if one has room.
+    /// Reserves a stream on a pooled HTTP/2 connection, if one has capacity.
     pub(crate) fn enter_shared(&self, worker: usize) -> Option<Stream> {
         let mut shared = lock(self.shared.get(worker)?);
         shared.retain(Shared::is_usable);
         shared.iter().find_map(Shared::enter)
     }
 
-    /// Lets others use a connection too.
+    /// Adds an HTTP/2 connection to the pool.
     pub(crate) fn share(&self, worker: usize, new: &Shared) {
         let Some(shared) = self.shared.get(worker) else {
             return;

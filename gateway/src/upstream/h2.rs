@@ -1,5 +1,5 @@
-//! A connection that many requests share: HTTP/2 to one endpoint. A task of its own drives it.
-//! It never pings: servers of gRPC take more than one PING in five minutes for an attack.
+//! An HTTP/2 connection to one endpoint, shared by many requests and driven by its own task. Never sends PINGs: gRPC
+//! servers treat more than one in five minutes as abuse.
 
 use std::future::Future as _;
 use std::net::SocketAddr;
@@ -20,41 +20,40 @@ use super::Socket;
 use super::link::Unsent;
 use crate::body::{Payload, Stalled};
 
-/// A silent connection is asked by TCP whether the host lives after this, and again each so often;
-/// without an answer the limit of what may stay unacknowledged ends it.
+/// TCP keepalive idle time and probe interval. If the probes get no reply, `TCP_USER_TIMEOUT` closes the connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// Bytes of a body that may be on their way before the receiver has taken them.
+/// Flow-control window per stream: response body bytes that may be in flight before the client reads them.
 const WINDOW: u32 = 1 << 20;
 
-/// Requests at once on one connection, also where the endpoint allows more: what most servers allow.
-/// The next ones get a connection of their own instead of waiting for the end of a long stream.
+/// Maximum streams per connection, even if the endpoint allows more; this is the usual server limit. Further requests
+/// open another connection instead of waiting behind long streams.
 const STREAMS_MAX: usize = 100;
 
-/// A handle; the connection ends with the last of them and the last request.
+/// A handle to the connection. The connection closes when all handles are dropped and all requests have finished.
 #[derive(Clone)]
 pub(crate) struct Shared {
     sender: http2::SendRequest<Payload>,
     streams: Arc<Streams>,
 }
 
-/// How many requests are on a connection, and how many may be.
+/// The current and maximum number of streams on a connection.
 struct Streams {
     open: AtomicUsize,
     most: AtomicUsize,
 }
 
-/// A place for one request on a connection.
+/// A stream reserved for one request.
 pub(crate) struct Stream(Shared);
 
-/// The body of an answer; its stream counts until it has ended.
+/// A response body. It keeps its stream reserved until dropped.
 pub(crate) struct Streamed {
     body: Incoming,
     _stream: Stream,
 }
 
 impl Shared {
-    /// Takes a connection.
+    /// Performs the HTTP/2 handshake and spawns the task that drives the connection.
     pub(crate) async fn over(socket: Socket, address: SocketAddr) -> std::io::Result<Self> {
         sockopt::set_socket_keepalive(socket.stream(), true)?;
         sockopt::set_tcp_keepidle(socket.stream(), KEEPALIVE)?;
@@ -75,14 +74,14 @@ impl Shared {
         tokio::spawn(async move {
             let driven = std::future::poll_fn(|context| {
                 let polled = Pin::new(&mut connection).poll(context);
-                // At least one: a server that allows none for now is waited for.
+                // Allow at least one stream: if the server currently allows none, the request waits for it.
                 let allowed = connection.current_max_send_streams();
                 let most = allowed.clamp(1, STREAMS_MAX);
                 told.most.store(most, Ordering::Relaxed);
                 polled
             });
             if let Err(error) = driven.await {
-                tracing::debug!(%address, %error, "connection to an endpoint ended");
+                tracing::debug!(%address, %error, "HTTP/2 connection to an endpoint failed");
             }
         });
         Ok(Self { sender, streams })
@@ -92,12 +91,12 @@ impl Shared {
         !self.sender.is_closed()
     }
 
-    /// Whether no request is on it.
+    /// Whether the connection has no open streams.
     pub(super) fn is_idle(&self) -> bool {
         self.streams.open.load(Ordering::Relaxed) == 0
     }
 
-    /// A place for a request, if there is one.
+    /// Reserves a stream, unless the connection is at its limit.
     pub(crate) fn enter(&self) -> Option<Stream> {
         let order = Ordering::Relaxed;
         let most = self.streams.most.load(order);
@@ -108,7 +107,7 @@ impl Shared {
 }
 
 impl Stream {
-    /// Sends a request and waits for the answer's head.
+    /// Sends a request and waits for the response headers.
     pub(crate) async fn exchange(
         mut self,
         request: Request<Payload>,

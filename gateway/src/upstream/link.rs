@@ -1,5 +1,5 @@
-//! A connection that serves one request at a time: HTTP/1.1 to one endpoint. It has no task of its
-//! own: whoever waits for its answer drives it, so that a request never changes threads.
+//! An HTTP/1.1 connection to one endpoint. It has no task of its own: the task that waits for the response drives it,
+//! so a request never moves between threads.
 
 use std::future::Future as _;
 use std::pin::{Pin, pin};
@@ -17,18 +17,17 @@ use super::{Endpoint, Socket};
 use crate::body::{Payload, Stalled};
 use crate::clock::Clock;
 
-/// The largest head of an answer: generous, but not for free.
+/// Maximum size of a response head. It is generous, but limits the memory per connection.
 const HEAD_MAX: usize = 64 * 1024;
 
-/// A request that was not answered.
+/// A request that failed before a response arrived.
 pub(crate) struct Unsent {
     pub(crate) error: hyper::Error,
     /// The request, if nothing of it was sent.
     pub(crate) request: Option<Box<Request<Payload>>>,
 }
 
-/// A connection and who drives it, in one. It is large, and goes from hand to hand with each request:
-/// those who have one have it in a box.
+/// Both halves of a hyper client connection. Always boxed, because it is large and moves with every request.
 pub(crate) struct Link {
     sender: http1::SendRequest<Payload>,
     connection: Connection,
@@ -39,7 +38,7 @@ pub(crate) struct Link {
 type Connection = http1::Connection<TokioIo<Socket>, Payload>;
 
 impl Link {
-    /// Takes a connection.
+    /// Sets up HTTP/1.1 on a connected socket.
     pub(crate) async fn over(socket: Socket) -> std::io::Result<Box<Self>> {
         let patience = socket.patience();
         let mut builder = http1::Builder::new();
@@ -56,22 +55,21 @@ impl Link {
         }))
     }
 
-    /// Whether another request can go this way: the other side has not hung up, and nothing of
-    /// the request before is left.
+    /// Whether the connection can be reused: the endpoint has not closed it and the previous request is complete.
     pub(crate) fn is_usable(&mut self) -> bool {
         self.drive(&mut Context::from_waker(Waker::noop()));
         !self.ended && self.sender.is_ready()
     }
 
     fn drive(&mut self, context: &mut Context<'_>) {
-        // It may not be polled once it has ended; how is told to whoever waits for an answer.
+        // A finished connection must not be polled again. hyper reports its error to the pending request.
         if !self.ended {
             let polled = self.connection.poll_without_shutdown(context);
             self.ended = polled.is_ready();
         }
     }
 
-    /// Sends a request and waits for the answer's head.
+    /// Sends a request and waits for the response headers.
     pub(crate) async fn exchange(
         mut self: Box<Self>,
         request: Request<Payload>,
@@ -94,7 +92,7 @@ impl Link {
         Ok((response, self))
     }
 
-    /// What is left after a 101: the stream, and what was read of it already.
+    /// After a 101 response, returns the socket and the bytes already read from it.
     pub(crate) async fn into_stream(mut self: Box<Self>) -> (Socket, Bytes) {
         std::future::poll_fn(|context| {
             self.drive(context);
@@ -105,18 +103,18 @@ impl Link {
             }
         })
         .await;
-        // What a tunnel carries has no end that anybody knows.
+        // A tunnel carries an unknown amount of data, so use the long TCP timeout.
         self.patience.with(None);
         let parts = self.connection.into_parts();
         (parts.io.into_inner(), parts.read_buf)
     }
 }
 
-/// The body of an answer, which drives its connection, and keeps it for others at its end.
+/// A response body that drives its connection, and returns the connection to the pool when it ends.
 pub(crate) struct Driven {
     body: Incoming,
     link: Option<Box<Link>>,
-    /// Who keeps it, and by which clock.
+    /// The endpoint and worker whose pool gets the connection back, and the clock for its idle time.
     home: Option<(Arc<Endpoint>, usize, Clock)>,
 }
 
@@ -137,8 +135,7 @@ impl Driven {
         driven
     }
 
-    /// One that ends with the body: what its endpoint takes it for after an attempt to switch
-    /// protocols, nobody knows for sure.
+    /// A body whose connection is not reused. After a refused upgrade, the connection's protocol state is uncertain.
     pub(crate) fn last(body: Incoming, link: Box<Link>) -> Self {
         Self {
             body,
@@ -152,8 +149,7 @@ impl Driven {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Stalled>>> {
         let mut polled = Pin::new(&mut self.body).poll_frame(context);
-        // Each drive may bring something to the body, and each look at the body may let the
-        // connection go on.
+        // The body gets data only when the connection is driven, so drive it and poll the body again.
         if polled.is_pending()
             && let Some(link) = &mut self.link
         {

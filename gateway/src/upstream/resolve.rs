@@ -1,4 +1,4 @@
-//! From a service's port to the addresses of its pods, or why there are none. Pure.
+//! Resolves a service port to the addresses of its pods. Pure.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -9,37 +9,37 @@ use skiff_network::catalog::{Port, Protocol as Transport, Reach};
 
 use crate::route::{Backend, PortRef};
 
-/// What is spoken with an endpoint.
+/// The protocol used to talk to an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP/1.1.
     #[default]
     Http1,
-    /// HTTP/2 without TLS, known beforehand.
+    /// Cleartext HTTP/2 with prior knowledge (h2c).
     Http2,
 }
 
-/// Why nobody serves a backend.
+/// Why a backend cannot be served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// There is no such service.
+    /// The service does not exist.
     NoService,
     /// The service has no such port.
     NoPort,
-    /// The service is another name, and no pods are behind it.
+    /// The service is of type ExternalName and has no pods.
     ExternalName,
-    /// The service's port speaks something that the gateway does not.
+    /// The port's `appProtocol` is not supported.
     Protocol(Arc<str>),
     /// No endpoint is ready.
     NoEndpoints,
-    /// No endpoint is ready, and no more requests can wait for one.
+    /// No endpoint is ready, and the limit of held requests is reached.
     TooManyHeld,
-    /// What the table says.
+    /// The route was rejected when the table was built, for this reason.
     Refused(Arc<str>),
 }
 
 impl Trouble {
-    /// In a word, for a header.
+    /// The keyword for the `x-skiff-reason` header.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
@@ -54,39 +54,39 @@ impl Trouble {
     }
 }
 
-/// As the end of a sentence about the backend.
+/// Formats a clause that can follow the backend's name.
 impl fmt::Display for Trouble {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoService => f.write_str("there is no such service"),
+            Self::NoService => f.write_str("the service does not exist"),
             Self::NoPort => f.write_str("the service has no such port"),
-            Self::ExternalName => {
-                f.write_str("the service is an ExternalName, which the gateway does not follow")
-            }
+            Self::ExternalName => f.write_str("the gateway does not support ExternalName services"),
             Self::Protocol(protocol) => write!(
                 f,
-                "the service's port speaks {protocol}, which the gateway does not"
+                "the service port uses {protocol}, which the gateway does not support"
             ),
             Self::NoEndpoints => f.write_str("no pod of the service is ready"),
-            Self::TooManyHeld => f.write_str("too many requests wait for the service to start"),
+            Self::TooManyHeld => {
+                f.write_str("too many requests are waiting for the service to start")
+            }
             Self::Refused(why) => f.write_str(why),
         }
     }
 }
 
-/// Where a backend is served.
+/// The endpoints of a backend.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolved {
-    /// What is spoken there.
+    /// The protocol of the endpoints.
     pub protocol: Protocol,
     /// The pods' addresses; at least one.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// Looks a backend up.
+/// Looks up the endpoints of a backend.
 ///
 /// # Errors
-/// Why nobody serves it.
+/// [`Trouble`] if the backend has no usable endpoint.
 pub fn resolve(catalog: &Catalog, backend: &Backend) -> Result<Resolved, Trouble> {
     let service = catalog
         .service(&backend.service)
@@ -127,7 +127,7 @@ fn protocol(named: Option<&str>) -> Result<Protocol, Trouble> {
         Some("https" | "kubernetes.io/wss" | "wss" | "tls" | "h2") => {
             Err(Trouble::Protocol(named.unwrap_or_default().into()))
         }
-        // Other names are no hindrance: HTTP/1.1 is what an Ingress means.
+        // Any other `appProtocol` gets HTTP/1.1, the default for an Ingress.
         Some(_) | None => Ok(Protocol::Http1),
     }
 }

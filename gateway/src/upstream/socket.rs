@@ -1,4 +1,4 @@
-//! A connection to an endpoint, as the kernel has it. It takes one of the places that all of them share.
+//! A TCP connection to an endpoint. Each holds a slot of the gateway-wide limit on upstream connections.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -13,19 +13,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// How long an endpoint may leave unacknowledged what was sent to it. Since Linux 5.11 that is also how long it
-/// may take nothing, though its host acknowledges that.
+/// The socket's `TCP_USER_TIMEOUT`: how long sent data may stay unacknowledged. Since Linux 5.11 it also limits how
+/// long the peer may advertise a zero window.
 #[derive(Clone, Debug)]
 pub(crate) struct Patience(Arc<AtomicU32>);
 
 impl Patience {
-    /// A live host acknowledges a short request within this; else it is lost, and its requests go elsewhere before
-    /// those who ask lose patience. Milliseconds: some retransmissions.
+    /// Timeout in milliseconds for short requests, which a live host acknowledges immediately. It allows a few
+    /// retransmissions, and still lets a request fail over before its client gives up.
     const WITH_HOSTS: u32 = 1_500;
-    /// A program that is busy takes more of a long body later. What the gateway itself waits for is shorter.
+    /// Timeout in milliseconds for long bodies, which a busy application may read slowly.
     const WITH_PROGRAMS: u32 = 60_000;
 
-    /// A body of unknown length, or one that does not fit the kernel's buffers, is taken by the program.
+    /// Selects the timeout for a request body. A body of unknown length, or one larger than the kernel's buffers,
+    /// depends on the application reading it.
     pub(super) fn with(&self, body_bytes: Option<u64>) {
         const BUFFERED: u64 = 32 << 10;
         let is_short = body_bytes.is_some_and(|bytes| bytes <= BUFFERED);
@@ -37,7 +38,7 @@ impl Patience {
     }
 }
 
-/// The places for connections to endpoints: the descriptors that a gateway has for them.
+/// Limits upstream connections to the file descriptors reserved for them.
 #[derive(Clone, Debug)]
 pub(crate) struct Places(Arc<Semaphore>);
 
@@ -48,7 +49,7 @@ impl Default for Places {
 }
 
 impl Places {
-    /// There are so many more.
+    /// Adds `count` slots.
     pub(crate) fn add(&self, count: usize) {
         self.0.add_permits(count.min(Semaphore::MAX_PERMITS));
     }
@@ -58,16 +59,16 @@ impl Places {
 pub(crate) struct Socket {
     stream: TcpStream,
     patience: Patience,
-    /// What the kernel was told last, in milliseconds.
+    /// The `TCP_USER_TIMEOUT` currently set on the socket, in milliseconds.
     told: u32,
     _place: OwnedSemaphorePermit,
 }
 
 impl Socket {
-    /// Connects.
+    /// Takes a slot and connects to `address`.
     ///
     /// # Errors
-    /// `ResourceBusy` if there is no place.
+    /// `ResourceBusy` if no slot is free; otherwise the connect error or `TimedOut`.
     pub(crate) async fn connect(
         address: SocketAddr,
         timeout: Duration,
@@ -97,7 +98,7 @@ impl Socket {
         self.patience.clone()
     }
 
-    /// The connection itself, for what the kernel can be told besides.
+    /// The underlying stream, for setting socket options.
     pub(super) const fn stream(&self) -> &TcpStream {
         &self.stream
     }

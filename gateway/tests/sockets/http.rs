@@ -43,9 +43,14 @@ async fn requests_go_where_their_host_and_path_lead() {
         ("other.example", "/cart", 404, "No Ingress"),
         ("shop.example", "/users", 200, "users"),
         ("shop.example", "/cartoon", 404, "No Ingress"),
-        ("any", "/nothing", 503, "there is no such service"),
+        ("any", "/nothing", 503, "the service does not exist"),
         ("any", "/empty", 503, "no pod of the service is ready"),
-        ("bad\"host", "/users", 400, "no valid host"),
+        (
+            "bad\"host",
+            "/users",
+            400,
+            "Host header is missing or invalid",
+        ),
     ];
     for (host, path, code, text) in cases {
         let answer = get(rig.http, host, path).await;

@@ -60,16 +60,16 @@ async fn paths_become_others_and_some_requests_are_sent_elsewhere() {
         ("h", "/other", 404, "No Ingress", ""),
         ("dots", "/a./secret", 400, "`..`", ""),
         ("dots", "/ab", 200, "/.b", ""),
-        ("root", "/", 302, "somewhere else", "/start"),
+        ("root", "/", 302, "Redirecting to", "/start"),
         ("root", "/start", 200, "/start", ""),
         (
             "moved",
             "/any",
             301,
-            "somewhere else",
+            "Redirecting to",
             "https://new.example/x",
         ),
-        ("nobody", "/", 403, "from your address", ""),
+        ("nobody", "/", 403, "from your IP address", ""),
     ];
     for (host, path, code, text, to) in cases {
         let answer = get(rig.http, host, path).await;

@@ -1,4 +1,4 @@
-//! From objects on the wire to the catalog's own words.
+//! Converts API objects to the catalog's types.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ fn put(catalog: &mut Catalog, kind: Kind, value: Value) {
         }
     } else if kind == Kind::EndpointSlice {
         note(catalog, &value);
-        // Its service may be another one than before.
+        // Remove the old entry first: the slice may have moved to another service.
         remove(catalog, kind, &value);
         if let Some(read) = typed::<EndpointSlice>(&value).and_then(slice) {
             let key = (read.service.clone(), Arc::clone(&read.key.name));
@@ -87,7 +87,7 @@ fn remove(catalog: &mut Catalog, kind: Kind, value: &Value) {
     }
 }
 
-/// The catalog is as new as the newest slice that it has heard of.
+/// Advances the catalog's revision to the slice's `resourceVersion`, if that is newer.
 fn note(catalog: &mut Catalog, slice: &Value) {
     let revision = slice.pointer("/metadata/resourceVersion");
     let revision = revision
@@ -98,7 +98,7 @@ fn note(catalog: &mut Catalog, slice: &Value) {
 
 fn typed<T: WireType>(value: &Value) -> Option<T> {
     skiff_api::typed(value)
-        .inspect_err(|error| tracing::error!(%error, "an object cannot be read; it is left out"))
+        .inspect_err(|error| tracing::error!(%error, "cannot parse object; ignoring it"))
         .ok()
 }
 
@@ -181,13 +181,13 @@ fn slice_port(wire: &EndpointPort) -> Option<SlicePort> {
 
 fn endpoint(wire: &WireEndpoint) -> Option<Endpoint> {
     let conditions = wire.conditions.clone().unwrap_or_default();
-    // What is not said counts as ready: slices made by hand often say nothing.
+    // A missing condition means ready. Manually created slices often omit it.
     let ready = conditions.ready.unwrap_or(true);
     let target = wire.target_ref.as_ref();
     let pod = target.filter(|target| target.kind.as_deref() == Some("Pod"));
     let text = |text: Option<&String>| text.map(|text| Arc::from(text.as_str()));
     Some(Endpoint {
-        // All addresses of an endpoint lead to the same place; Kubernetes reads only the first.
+        // All addresses of an endpoint are equivalent, and Kubernetes uses only the first.
         address: wire.addresses.first()?.parse().ok()?,
         ready,
         serving: conditions.serving.unwrap_or(ready),
@@ -219,7 +219,7 @@ fn node(wire: WireNode) -> Option<Node> {
         name: wire.metadata.name?.into(),
         address: internal.and_then(|address| address.address.parse().ok()),
         pod_cidr,
-        // Derived from the range: a node must not direct other nodes' packets to any address it likes.
+        // Derive the address from the pod CIDR, so that a node cannot make other nodes ping arbitrary addresses.
         probe: pod_cidr
             .and_then(check::probe_address)
             .filter(|_| has_probe),
@@ -243,9 +243,9 @@ fn parse_all(texts: &[String]) -> Vec<IpAddr> {
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-/// Why a text is not a range of addresses.
+/// The error for an invalid CIDR string.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no range of addresses; expected one as 10.42.0.0/16")]
+#[error("{0:?} is not a valid CIDR range; expected one like 10.42.0.0/16")]
 pub struct NotCidr(String);
 
 impl std::str::FromStr for Cidr {
@@ -265,7 +265,7 @@ impl std::str::FromStr for Cidr {
 }
 
 impl Cidr {
-    /// The range of that many leading bits in which an address lies.
+    /// The range with this prefix length that contains `address`.
     #[must_use]
     pub fn new(address: IpAddr, prefix: u8) -> Self {
         let bits = if address.is_ipv4() { 32 } else { 128 };
@@ -273,7 +273,7 @@ impl Cidr {
         Self { address, prefix }.truncated()
     }
 
-    /// With the bits behind the prefix cleared.
+    /// Clears the host bits.
     fn truncated(self) -> Self {
         let cleared = |bits: u32, value: u128| {
             let behind = bits - u32::from(self.prefix);
@@ -307,7 +307,7 @@ impl Cidr {
         self.prefix <= other.prefix && self.contains(other.address)
     }
 
-    /// The first address that a host may have: the node's own address on its bridge.
+    /// The first host address of the range. The node's pod bridge has this address.
     #[must_use]
     pub fn gateway(&self) -> IpAddr {
         match self.address {

@@ -24,7 +24,7 @@ impl From<&Catalog> for Snapshot {
     }
 }
 
-/// The revision stays zero, so that nobody acknowledges endpoints from a file to the servers.
+/// The revision stays zero, so that endpoints loaded from a file are never reported to the servers as applied.
 impl From<Snapshot> for Catalog {
     fn from(snapshot: Snapshot) -> Self {
         let mut catalog = Self {

@@ -1,4 +1,4 @@
-//! From the replies of one round to a fault, and from a fault to its likely cause and remedy. Pure.
+//! Diagnoses faults from the replies of one round, and describes their likely cause and remedy. Pure.
 
 use std::net::IpAddr;
 
@@ -20,28 +20,28 @@ pub enum Route {
 /// What is wrong between this node's pods and a peer's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerFault {
-    /// Nothing comes back through VXLAN.
+    /// No replies arrive through VXLAN.
     VxlanBlocked,
-    /// Nothing comes back over the direct route.
+    /// No replies arrive over the direct route.
     Unreachable,
-    /// The peer's host answers, its pod network does not.
+    /// The peer's host replies, but its pod network does not.
     ForwardingBlocked,
     /// The peer's host drops packets for its containers before it routes them.
     ContainersBlocked,
-    /// Only small packets are answered.
+    /// Only small packets get a reply.
     LargePacketsDropped,
 }
 
-/// Why pods get no DNS answers.
+/// Why pods get no DNS responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DnsFault {
-    /// The server answers the host only.
+    /// The DNS server responds only to the host.
     Blocked,
-    /// The server answers nobody.
+    /// The DNS server does not respond at all.
     ServerDown,
 }
 
-/// The facts about this node that remedies name.
+/// The details of this node that appear in fault messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Context {
     /// The pod range of the whole cluster.
@@ -64,7 +64,8 @@ pub const fn diagnose_peer(replies: PeerReplies, route: Route) -> Option<PeerFau
             (false, Route::Vxlan) => PeerFault::VxlanBlocked,
         });
     }
-    // A host may filter or rate-limit its ICMP errors: silence about pods counts only if it sent one.
+    // A host may filter or rate-limit ICMP errors. Missing replies for pods count only if the host sent an error for
+    // the probe.
     if replies.host && !replies.pods {
         return Some(PeerFault::ContainersBlocked);
     }
@@ -100,19 +101,20 @@ impl PeerFault {
         let Context { pods, mtu, .. } = context;
         match self {
             Self::VxlanBlocked => format!(
-                "Pods cannot reach pods on {peers}: nothing comes back through VXLAN. A firewall probably blocks \
-                 it. Allow {VXLAN_PORT}/udp between the nodes, on the hosts and at the provider, and allow \
-                 forwarding from and to {pods}."
+                "Pods cannot reach pods on {peers}: no replies arrive through VXLAN. A firewall probably \
+                     blocks it. Allow {VXLAN_PORT}/udp between the nodes, on the hosts and at the provider, \
+                     and allow forwarding from and to {pods}."
             ),
             Self::Unreachable => format!(
-                "Pods cannot reach pods on {peers}: nothing comes back over the direct route. A firewall on or \
-                 between the nodes probably drops pod addresses. Allow forwarding from and to {pods} on both \
-                 nodes; if the provider drops such packets, start the agents with --network vxlan."
+                "Pods cannot reach pods on {peers}: no replies arrive over the direct route. A firewall \
+                     on or between the nodes probably drops pod addresses. Allow forwarding from and to \
+                     {pods} on both nodes; if the provider drops such packets, start the agents with \
+                     --network vxlan."
             ),
             Self::ForwardingBlocked => format!(
-                "Pods cannot reach pods on {peers}: the host answers, but its pod network does not. A FORWARD \
-                 rule there or on this node probably drops the packets. Find it with `nft list ruleset` or \
-                 `iptables -S`, and allow forwarding from and to {pods}."
+                "Pods cannot reach pods on {peers}: the host replies, but its pod network does not. A \
+                     FORWARD rule there or on this node probably drops the packets. Find it with `nft list \
+                     ruleset` or `iptables -S`, and allow forwarding from and to {pods}."
             ),
             Self::ContainersBlocked => format!(
                 "Pods cannot reach pods on {peers}: packets for its containers are dropped before routing. \
@@ -141,13 +143,14 @@ impl DnsFault {
         let Context { bridge, dns, .. } = context;
         match self {
             Self::Blocked => format!(
-                "Pods get no DNS answers from {dns}, but the host does. An INPUT rule on this node probably \
-                 drops their queries. Allow port 53, UDP and TCP, on the interface {bridge} in the firewall that \
-                 `nft list ruleset` shows."
+                "Pods get no DNS responses from {dns}, but the host does. An INPUT rule on this node \
+                     probably drops their queries. Allow port 53, UDP and TCP, on the interface {bridge} in \
+                     the firewall that `nft list ruleset` shows."
             ),
             Self::ServerDown => format!(
-                "The DNS server at {dns} answers neither pods nor the host. Another program may hold port 53 \
-                 (`ss -ulpn sport = :53`): stop it or bind it to its own address. The agent's log has the error."
+                "The DNS server at {dns} responds to neither pods nor the host. Another program may hold \
+                     port 53 (`ss -ulpn sport = :53`): stop it or bind it to its own address. The agent's log \
+                     has the error."
             ),
         }
     }

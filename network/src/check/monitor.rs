@@ -7,20 +7,20 @@ use std::sync::Arc;
 use super::{Context, DnsFault, PeerFault, Target, Verdict};
 use crate::catalog::{Catalog, Node};
 
-/// Peers that take their turn in one round. With the next bound, this caps a node's cost.
+/// Peers checked per round, in rotation. Together with `FAILING_MAX`, this caps the cost per node.
 const ROTATING_MAX: usize = 8;
 
-/// Failing peers that are remembered and checked in every round.
+/// Maximum number of failing peers that are tracked and checked in every round.
 const FAILING_MAX: usize = 8;
 
-/// Failed rounds in a row before a fault is reported. They outlast the time that the servers need to
-/// notice a dead node, and the time that an agent needs to repair its routes and rules.
+/// Consecutive failed rounds before a fault is reported. This is longer than the servers need to notice a dead node,
+/// and than an agent needs to repair its routes and rules.
 const ROUNDS_TO_REPORT: u32 = 4;
 
-/// Good rounds in a row before a fault is cleared.
+/// Consecutive successful rounds before a fault is cleared.
 const ROUNDS_TO_CLEAR: u32 = 3;
 
-/// Peers that a message names for one fault.
+/// Maximum number of peers named in one fault message.
 const NAMED_MAX: usize = 3;
 
 /// The recent results of one check.
@@ -28,9 +28,9 @@ const NAMED_MAX: usize = 3;
 struct History<F> {
     reported: Option<F>,
     last: Option<F>,
-    /// Rounds in a row with the result `last`.
+    /// Consecutive rounds with the result `last`.
     same: u32,
-    /// Rounds in a row with any fault.
+    /// Consecutive rounds with any fault.
     failed: u32,
 }
 
@@ -62,11 +62,11 @@ impl<F: Copy + PartialEq> History<F> {
     }
 }
 
-/// What a node remembers between rounds.
+/// The state of a node's network checks across rounds.
 #[derive(Clone, Debug)]
 pub struct Monitor {
     node: Arc<str>,
-    /// The peer whose turn it was last. It starts at this node, which spreads the nodes over their peers.
+    /// The last peer checked in rotation. It starts at this node's name, so that different nodes check different peers.
     cursor: Arc<str>,
     failing: BTreeMap<Arc<str>, History<PeerFault>>,
     dns: History<DnsFault>,
@@ -103,8 +103,8 @@ impl Monitor {
         targets
     }
 
-    /// Takes in the faults of a round. A failing peer that was not checked, because it is down or gone,
-    /// counts as good: its own `Ready` condition reports that.
+    /// Records the faults of a round. A failing peer that was not checked because it is down or deleted counts as
+    /// healthy: its own `Ready` condition reports the outage.
     pub fn record(&mut self, peers: &BTreeMap<Arc<str>, PeerFault>, dns: Option<DnsFault>) {
         for name in peers.keys() {
             if self.failing.len() < FAILING_MAX {
@@ -145,7 +145,7 @@ impl Monitor {
     }
 }
 
-/// How to check a node; none unless its probe should answer.
+/// The target for checking a node, or `None` if its probe is not expected to respond.
 fn target(catalog: &Catalog, node: &Node, own: Option<IpAddr>) -> Option<Target> {
     let (probe, range) = (node.probe?, node.pod_cidr?);
     let IpAddr::V4(gateway) = range.gateway() else {

@@ -1,5 +1,5 @@
-//! Creates a node's probe: a network namespace with a veth pair on the pod bridge. Only the probe's
-//! sockets keep the namespace alive, so the kernel removes all of it when the agent ends, even by SIGKILL.
+//! Creates a node's probe: a network namespace with a veth pair on the pod bridge. Only the probe's sockets keep the
+//! namespace alive, so the kernel removes it when the agent exits, even on SIGKILL.
 
 use std::fs::{self, File};
 use std::io;
@@ -19,7 +19,7 @@ use crate::catalog::Cidr;
 /// The probe's interface in its own namespace.
 const INTERFACE: &str = "eth0";
 
-/// Why a node has no probe.
+/// Why the probe could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum ProbeError {
     /// The range is too small, or not IPv4.
@@ -39,18 +39,18 @@ pub enum ProbeError {
     },
 }
 
-/// A pod's view of the network, without a pod. Its kernel answers other nodes' pings.
+/// A network namespace that sees the network as a pod does. The kernel replies to other nodes' pings to it.
 #[derive(Debug)]
 pub struct Probe {
     /// Its address on the pod bridge.
     pub address: Ipv4Addr,
     pub(super) context: Context,
-    /// A raw ICMP socket; `UdpSocket` provides the calls.
+    /// A raw ICMP socket, wrapped in `UdpSocket` for its send and receive methods.
     pub(super) icmp: UdpSocket,
     pub(super) dns: UdpSocket,
 }
 
-/// A new network namespace, seen from outside.
+/// Handles into a new network namespace, usable from any thread.
 struct Namespace {
     file: File,
     netlink: Handle,
@@ -84,7 +84,7 @@ impl Probe {
         })
     }
 
-    /// Whether it is still on a bridge. Docker may have recreated the bridge under the same name.
+    /// Whether the probe is still attached to a bridge. Docker may have recreated the bridge under the same name.
     pub async fn is_attached(&self) -> bool {
         let found = async { link(&netlink()?, &veth_name(self.address)).await };
         let is_master = |one: &LinkAttribute| matches!(one, LinkAttribute::Controller(_));
@@ -97,7 +97,7 @@ impl Namespace {
     async fn create() -> io::Result<Self> {
         let (sender, created) = oneshot::channel();
         let runtime = tokio::runtime::Handle::current();
-        // The thread ends in the new namespace, so it must not belong to a pool.
+        // Use a dedicated thread: it stays in the new namespace, so it must not return to a pool.
         std::thread::Builder::new().spawn(move || {
             let _entered = runtime.enter();
             drop(sender.send(Self::enter()));
@@ -163,12 +163,12 @@ impl Namespace {
     }
 }
 
-/// The host's end. It starts with `veth`, as Docker's do, so network managers leave it alone.
+/// The name of the veth's host end. It starts with `veth`, like Docker's, so that network managers ignore it.
 fn veth_name(address: Ipv4Addr) -> String {
     format!("vethsk{:08x}", address.to_bits())
 }
 
-/// Connects to netlink in this thread's namespace. The connection ends with the handle.
+/// Connects to netlink in this thread's namespace. The connection closes when the handle is dropped.
 fn netlink() -> io::Result<Handle> {
     let (connection, handle, _) = rtnetlink::new_connection()?;
     tokio::spawn(connection);

@@ -12,17 +12,17 @@ use hickory_proto::rr::{Name, RecordType};
 use super::{DnsReplies, PeerReplies, Probe, Target};
 use crate::icmp;
 
-/// How often an unanswered packet is sent. The first large one may only discover the path's MTU.
+/// Maximum attempts per packet. The first large ping may be lost to path MTU discovery.
 const ATTEMPTS: usize = 3;
 
-/// The sockets are read this often, and this many times, after each attempt.
+/// After each attempt, the sockets are read `POLLS` times at this interval.
 const POLL: Duration = Duration::from_millis(100);
 const POLLS: usize = 10;
 
-/// Packets read from a socket at a time: any pod can send some to the probe.
+/// Maximum packets read from a socket at a time, because any pod can flood the probe.
 const READS_MAX: usize = 1024;
 
-/// The size of a small ping, in bytes, and the TTL of one that is to arrive: the defaults of `ping`.
+/// The size in bytes of a small ping, and the TTL of a ping that should arrive. Both are the defaults of `ping`.
 const SMALL: usize = 84;
 const TTL: u32 = 64;
 
@@ -35,8 +35,7 @@ struct Ping {
     answered: bool,
 }
 
-/// The pings to one target. Its host rate-limits ICMP errors, so the one that shows whether it sends
-/// them goes last.
+/// The pings to one target. Hosts rate-limit ICMP errors, so the ping that tests whether the host sends them goes last.
 fn pings(target: &Target, mtu: usize) -> [Ping; 5] {
     let hops = if target.same_host { 1 } else { 2 };
     let [first, second] = target.pods;
@@ -73,7 +72,7 @@ impl Probe {
         let mtu = usize::try_from(self.context.mtu).map_err(io::Error::other)?;
         let mut pings: Vec<_> = targets.iter().map(|one| pings(one, mtu)).collect();
         let (mut dns, mut host) = (DnsReplies::default(), None);
-        // Other nodes' pings have piled up since the last round.
+        // Discard the pings from other nodes that have queued up since the last round.
         drain(&self.icmp, |_| {});
         'attempts: for attempt in 0..ATTEMPTS {
             self.send(id, pings.as_flattened())?;
@@ -151,9 +150,9 @@ fn is_answered(socket: &UdpSocket, id: u16) -> bool {
     answered
 }
 
-/// Hands over the start of each packet that is waiting.
+/// Reads the queued packets and passes the start of each to `take`.
 fn drain(socket: &UdpSocket, mut take: impl FnMut(&[u8])) {
-    // Two IP headers with options, and two ICMP headers.
+    // Large enough for two IP headers with options and two ICMP headers.
     let mut start = [0; 136];
     for _ in 0..READS_MAX {
         match socket.recv(&mut start) {

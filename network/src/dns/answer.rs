@@ -1,5 +1,5 @@
-//! Decides what a question is answered with, after Kubernetes' specification of DNS. Pure: records
-//! and a question in, an answer out; chance comes as an argument.
+//! Answers DNS queries according to the Kubernetes DNS specification. Pure: the records and the rotation offset are
+//! passed in.
 
 use std::net::IpAddr;
 
@@ -12,43 +12,42 @@ use super::records::{Entry, Leads, Port, Records};
 use super::zone::{Zone, address_data, address_record};
 use super::{Settings, TTL};
 
-/// Names of services that lead to names of services: more than this in a row is a circle.
+/// Maximum length of a CNAME chain between services. A longer chain is treated as a loop.
 const CHAIN_MAX: usize = 8;
 
-/// The version of Kubernetes' schema of names that is followed.
+/// The implemented version of the Kubernetes DNS schema.
 const SCHEMA: &str = "1.1.0";
 
-/// The weight of a port's place: all places are alike.
+/// The weight of every SRV record.
 const WEIGHT: u16 = 100;
 
-/// What a question is answered with.
+/// The content of a DNS response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Whether the name exists, or why nothing can be said.
+    /// The response code.
     pub code: ResponseCode,
-    /// Something is missing that did not fit on its way to us.
+    /// The upstream response was truncated.
     pub truncated: bool,
-    /// What was asked for.
+    /// The answer section.
     pub answers: Vec<Record>,
-    /// Who says that there is nothing, and for how long.
+    /// The authority section. In a negative response it holds the SOA record.
     pub authorities: Vec<Record>,
-    /// What will be asked for next.
+    /// The additional section.
     pub additionals: Vec<Record>,
 }
 
-/// Who answers a question.
+/// How a query is handled.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// We do.
+    /// Respond from the cluster's records.
     Answer(Answer),
-    /// We begin, and whoever knows this name goes on.
+    /// A CNAME chain ends at an external name. Resolve that name upstream and append the result.
     Continue(Answer, Name),
-    /// Others do.
+    /// Forward the query upstream.
     Forward,
 }
 
-/// Decides what a question is answered with. `turn` says who comes first where several addresses
-/// are equally good.
+/// Answers a query or decides to forward it. `turn` rotates the order of the records, for round-robin.
 #[must_use]
 pub fn answer(records: &Records, settings: &Settings, query: &Query, turn: usize) -> Decision {
     let asked = labels::read(query.name(), settings);
@@ -79,7 +78,7 @@ const fn is_transfer(kind: RecordType) -> bool {
 }
 
 impl Answer {
-    /// An answer that is no more than a code.
+    /// A response with this code and no records.
     #[must_use]
     pub const fn code(code: ResponseCode) -> Self {
         Self {
@@ -92,7 +91,7 @@ impl Answer {
     }
 }
 
-/// One question on its way.
+/// The state of resolving one query.
 struct Asker<'a> {
     records: &'a Records,
     settings: &'a Settings,
@@ -171,7 +170,7 @@ impl Asker<'_> {
         Decision::Answer(answer)
     }
 
-    /// Follows the name of another name.
+    /// Answers for an ExternalName service: a CNAME, followed by the target's records if the target is a cluster name.
     fn alias(mut self, target: &str) -> Decision {
         let Ok(mut target) = Name::from_ascii(target) else {
             return Decision::Answer(Answer::code(ResponseCode::ServFail));
@@ -270,7 +269,7 @@ impl Asker<'_> {
         self.give(places, additionals)
     }
 
-    /// The names of an address: of a service that has it for its own, else those of endpoints.
+    /// Answers a reverse lookup with the service that has this cluster IP, or else with the endpoints at this address.
     fn reverse(self, address: IpAddr) -> Decision {
         let ours = self
             .settings
@@ -320,14 +319,14 @@ impl Asker<'_> {
             names.into_iter().map(|name| RData::PTR(PTR(name))),
             Vec::new(),
         );
-        // The zone's own SOA would say nothing about names outside of it.
+        // The SOA must name the reverse zone: the cluster domain's SOA does not cover this name.
         for soa in &mut answer.authorities {
             soa.name = self.owner.trim_to(depth);
         }
         answer
     }
 
-    /// The addresses of the family that was asked for.
+    /// Answers with the addresses of the queried family.
     fn addresses(&self, all: impl IntoIterator<Item = IpAddr>) -> Answer {
         let mut all: Vec<IpAddr> = all.into_iter().collect();
         all.sort();
@@ -336,7 +335,7 @@ impl Asker<'_> {
         self.give(data, Vec::new())
     }
 
-    /// What there is at a name, as far as it was asked for.
+    /// Answers with the records that match the query type, in rotated order. If none matches, the response is NODATA.
     fn give(&self, data: impl IntoIterator<Item = RData>, additionals: Vec<Record>) -> Answer {
         let wanted = |data: &RData| self.kind == RecordType::ANY || data.record_type() == self.kind;
         let mut answers: Vec<Record> = data

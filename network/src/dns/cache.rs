@@ -1,4 +1,4 @@
-//! What upstream said, for as long as it said that it holds. Pure: time comes as an argument.
+//! Caches upstream DNS responses for their TTL. Pure: the time is passed in.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -8,19 +8,19 @@ use hickory_proto::rr::{DNSClass, RData, Record, RecordType};
 
 use super::answer::Answer;
 
-/// Answers kept; with some hundred bytes each, a few megabytes at most.
+/// Maximum cached responses. At a few hundred bytes each, they need a few megabytes at most.
 const ENTRIES_MAX: usize = 4096;
 
-/// Records of an answer that is kept: a bigger one is asked for again.
+/// Responses with more records than this are not cached.
 const RECORDS_MAX: usize = 64;
 
-/// The longest that an answer is kept, whatever it says of itself, in seconds.
+/// Maximum cache time in seconds, regardless of the TTL.
 const TTL_MAX: u32 = 3600;
 
-/// The longest that a "no" is kept, in seconds.
+/// Maximum cache time of a negative response, in seconds.
 const NEGATIVE_MAX: u32 = 60;
 
-/// What tells questions apart.
+/// The cache key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Question {
     name: String,
@@ -48,14 +48,14 @@ struct Kept {
     until: Instant,
 }
 
-/// Answers by question.
+/// Cached responses by query.
 #[derive(Default)]
 pub(super) struct Cache {
     kept: HashMap<Question, Kept>,
 }
 
 impl Cache {
-    /// What was kept, with its remaining time to live.
+    /// The cached response, with its TTLs reduced by its age.
     pub(super) fn get(&self, question: &Question, now: Instant) -> Option<Answer> {
         let kept = self.kept.get(question).filter(|kept| now < kept.until)?;
         let age = now.saturating_duration_since(kept.since).as_secs();
@@ -67,11 +67,11 @@ impl Cache {
         Some(answer)
     }
 
-    /// Keeps an answer if it may be kept.
+    /// Caches a response if it is cacheable.
     pub(super) fn put(&mut self, question: Question, answer: &Answer, now: Instant) {
         let count = answer.answers.len() + answer.authorities.len() + answer.additionals.len();
         let seconds = lifetime(answer).unwrap_or(0);
-        // What is not whole may be so the next time.
+        // Do not cache a truncated response: the next query may get the complete one.
         if seconds == 0 || count > RECORDS_MAX || answer.truncated {
             return;
         }
@@ -88,8 +88,8 @@ impl Cache {
         self.kept.insert(question, kept);
     }
 
-    /// Forgets what has expired; if that is not much, half of the rest as well, so that this is not
-    /// done again for each answer.
+    /// Evicts expired entries. If the cache is still over half full, also evicts half of the rest, so that eviction
+    /// does not run on every insert.
     fn make_room(&mut self, now: Instant) {
         self.kept.retain(|_, kept| now < kept.until);
         let mut keep = false;
@@ -112,7 +112,7 @@ fn records_mut(answer: &mut Answer) -> impl Iterator<Item = &mut Record> {
     answer.answers.iter_mut().chain(more)
 }
 
-/// How long an answer may be kept, in seconds; none if it does not say so.
+/// How long a response may be cached, in seconds. `None` if it is an error or has no TTL.
 fn lifetime(answer: &Answer) -> Option<u32> {
     let shortest = answer.answers.iter().map(|record| record.ttl).min();
     let of_soa = answer.authorities.iter().find_map(|record| {
@@ -127,7 +127,7 @@ fn lifetime(answer: &Answer) -> Option<u32> {
     if answer.code != ResponseCode::NoError {
         return None;
     }
-    // Without an SOA, answers are the data itself; with one, they only lead to a "no".
+    // With an SOA the response is negative, and any answer records are only the CNAME chain that led to it.
     match (shortest, of_soa) {
         (Some(ttl), None) => Some(ttl.min(TTL_MAX)),
         (Some(ttl), Some(no)) => Some(ttl.min(no)),

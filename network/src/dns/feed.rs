@@ -1,5 +1,5 @@
-//! What the agent and the resolver's process say to each other, line by line, as JSON. The process
-//! greets; the agent tells everything once and then what changes. Nothing in it is secret.
+//! The protocol between the agent and the DNS server process: one JSON value per line. The process sends [`Hello`]; the
+//! agent then sends a full snapshot followed by updates. It carries no secrets.
 
 use std::net::SocketAddr;
 
@@ -8,48 +8,48 @@ use serde::{Deserialize, Serialize};
 use super::records::{Entry, Records};
 use crate::catalog::Catalog;
 
-/// The longest line that is read: a service of a hundred thousand endpoints.
+/// Maximum line length: enough for a service with 100,000 endpoints.
 pub const LINE_MAX: u64 = 8 << 20;
 
-/// What a process says of itself; the agent feeds it if it is as it wants it.
+/// The DNS server's build and configuration. The agent keeps a running process only if these match its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Hello {
-    /// Which program it runs: another one takes its place after an update.
+    /// Identifies the binary, so that the process is replaced after an upgrade.
     pub build: String,
-    /// Where it answers.
+    /// The listen address.
     pub listen: SocketAddr,
     /// The cluster's domain.
     pub domain: String,
     /// The ranges of services and pods.
     pub ranges: Vec<String>,
-    /// The file that names its upstream servers.
+    /// The path of the `resolv.conf` that lists the upstream servers.
     pub resolv_conf: String,
 }
 
-/// What a process is told.
+/// A message to the DNS server process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Line {
-    /// Everything follows.
+    /// Starts a full snapshot.
     Begin,
-    /// A service as it is now.
+    /// Adds or replaces a service.
     Put(Entry),
-    /// A service is gone.
+    /// Removes a service.
     #[serde(rename_all = "camelCase")]
     Remove {
-        /// Its namespace.
+        /// The service's namespace.
         namespace: String,
-        /// Its name.
+        /// The service's name.
         name: String,
     },
-    /// That was everything.
+    /// Ends a full snapshot.
     End,
-    /// Give your sockets to whoever says this, and end.
+    /// Asks the process to pass its sockets to the sender and exit.
     HandOver,
 }
 
-/// All lines that tell of a catalog.
+/// The messages of a full snapshot of `catalog`.
 #[must_use]
 pub fn everything(catalog: &Catalog) -> Vec<Line> {
     let services = catalog.services();
@@ -60,7 +60,7 @@ pub fn everything(catalog: &Catalog) -> Vec<Line> {
         .collect()
 }
 
-/// The lines that tell what has changed since an earlier catalog.
+/// The messages that update `before` to `after`.
 #[must_use]
 pub fn changes(before: &Catalog, after: &Catalog) -> Vec<Line> {
     let mut lines = Vec::new();
@@ -79,15 +79,15 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<Line> {
     lines
 }
 
-/// Takes lines in. What is told between `Begin` and `End` counts only from the end on, so that
-/// nothing is missing in between.
+/// Applies messages to the records. A snapshot takes effect only at `End`, so that no name is missing while it is
+/// transferred.
 #[derive(Debug, Default)]
 pub struct Listener {
     building: Option<Records>,
 }
 
 impl Listener {
-    /// Takes one line in.
+    /// Applies one message.
     pub fn take(&mut self, line: Line, records: &mut Records) {
         match line {
             Line::Begin => self.building = Some(Records::default()),

@@ -1,5 +1,5 @@
-//! Gives the sockets of one process to another one of the same machine, so that an update of the
-//! program loses no question: what has arrived and was not read is in the socket, and goes with it.
+//! Passes the DNS sockets to another process over a Unix socket (`SCM_RIGHTS`). An upgrade therefore loses no queries:
+//! unread ones stay queued in the sockets.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -12,13 +12,13 @@ use rustix::net::{
 use tokio::io::Interest;
 use tokio::net::UnixStream;
 
-/// Sockets that change hands: one for datagrams, one for connections.
+/// Number of sockets passed: one UDP and one TCP.
 pub(super) const SOCKETS: usize = 2;
 
-/// The byte that the sockets travel with: a stream carries nothing without any.
+/// A dummy payload. A stream socket cannot carry ancillary data without at least one byte.
 const BYTE: [u8; 1] = [b'!'];
 
-/// Sends sockets to the other end.
+/// Sends the sockets to the peer.
 pub(super) async fn give(
     stream: &UnixStream,
     sockets: [BorrowedFd<'_>; SOCKETS],
@@ -42,7 +42,7 @@ pub(super) async fn give(
     }
 }
 
-/// Takes sockets from the other end.
+/// Receives the sockets from the peer.
 pub(super) async fn take(stream: &UnixStream) -> io::Result<[OwnedFd; SOCKETS]> {
     loop {
         stream.readable().await?;

@@ -1,4 +1,4 @@
-//! What a name asks for, by its labels. Pure.
+//! Classifies a DNS name by its labels. Pure.
 
 use std::net::IpAddr;
 
@@ -6,41 +6,41 @@ use hickory_proto::rr::Name;
 
 use super::Settings;
 
-/// What a name stands for.
+/// What a queried name refers to.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Asked {
     /// The cluster's domain itself.
     Apex,
-    /// The version of the schema that names follow.
+    /// `dns-version`: the version of the DNS schema.
     Version,
     /// The zone's name server.
     NameServer,
-    /// A name that only has others below it.
+    /// An empty non-terminal such as `svc`: it has subdomains but no records.
     Between,
-    /// All services of a namespace.
+    /// `NAMESPACE.svc`.
     Namespace(String),
-    /// A service.
+    /// A service: namespace and name.
     Service(String, String),
-    /// Something below a service: one of its endpoints, or a transport on the way to its ports.
+    /// One label under a service: an endpoint, or the `_PROTOCOL` part of an SRV name.
     Below(String, String, String),
-    /// A port of a service, by name and transport.
+    /// The SRV name of a service port: `_PORT._PROTOCOL.SERVICE.NAMESPACE.svc`.
     Port {
         namespace: String,
         service: String,
         protocol: String,
         port: String,
     },
-    /// A pod by its address.
+    /// A pod's name, which encodes its address: `10-42-0-5.NAMESPACE.pod`.
     Pod(IpAddr),
-    /// Nothing that is ever there.
+    /// A name in the cluster domain that can never exist.
     Nothing,
-    /// The names of an address.
+    /// A reverse lookup of this address.
     Reverse(IpAddr),
-    /// A name that others know.
+    /// A name outside the cluster domain.
     Elsewhere,
 }
 
-/// What a name stands for, in the cluster of these settings.
+/// Classifies `name`.
 pub(super) fn read(name: &Name, settings: &Settings) -> Asked {
     let labels: Vec<String> = name
         .iter()
@@ -59,7 +59,7 @@ pub(super) fn read(name: &Name, settings: &Settings) -> Asked {
     }
 }
 
-/// A name of the cluster, without the domain, from the right.
+/// Classifies a name in the cluster domain. `labels` excludes the domain and is in reverse order.
 fn inside(labels: &[&str]) -> Asked {
     let own = |text: &str| text.to_owned();
     match *labels {
@@ -89,7 +89,7 @@ fn inside(labels: &[&str]) -> Asked {
     }
 }
 
-/// The address that a label writes with dashes.
+/// Parses an address written with dashes, such as `10-42-0-5`.
 pub(super) fn undashed(label: &str) -> Option<IpAddr> {
     let as_v4 = label.replace('-', ".").parse().ok().map(IpAddr::V4);
     as_v4.or_else(|| label.replace('-', ":").parse().ok().map(IpAddr::V6))

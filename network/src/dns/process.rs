@@ -1,9 +1,8 @@
-//! The resolver as a process of its own, so that names are answered whatever becomes of the agent.
+//! The DNS server process. It is separate from the agent, so that DNS keeps working while the agent is down.
 //!
-//! It is told what there is over a socket in its folder, and goes on with what it was told last. It
-//! ends when a successor takes its sockets, when its folder is gone, and when the address that it
-//! answers at is: then there is no pod left that could ask. Not being told anything for long is no
-//! reason to end: services that do not change have the names that they had.
+//! The agent sends records over a Unix socket in the process's directory. The process serves the last records it
+//! received, however old they are. It exits when a successor takes over its sockets, when its directory is deleted, or
+//! when its listen address disappears, because then no pod can reach it.
 
 use std::fs;
 use std::io;
@@ -26,40 +25,40 @@ use super::sockets::{self, Sockets};
 use super::{Settings, handover};
 use crate::catalog::Cidr;
 
-/// The socket in the folder at which the process is told what there is.
+/// File name of the Unix socket on which the process receives records.
 pub const FEED: &str = "feed.sock";
 
-/// The file in the folder that holds the process's id.
+/// File name of the PID file.
 pub const PID: &str = "pid";
 
-/// Between two looks at the things that end the process or change its upstream servers.
+/// Interval for checking the exit conditions and rereading `resolv.conf`.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// An address that is away for so long does not come back. A bridge that is made anew is.
+/// The process exits if its listen address is missing for this long. Recreating the bridge takes less time.
 const ADDRESS_AWAY_MAX: Duration = Duration::from_secs(60);
 
-/// A successor that is not told anything for so long answers all the same.
+/// How long a successor waits for its first snapshot before it starts serving without one.
 const FIRST_WORD_MAX: Duration = Duration::from_secs(5);
 
-/// Questions that wait for upstream when the sockets are handed over may still be answered.
+/// After handing over its sockets, the process waits this long for upstream queries in flight.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-/// How the process is set up.
+/// The configuration of the DNS server process.
 #[derive(Clone, Debug)]
 pub struct ProcessConfig {
-    /// Where it answers: the address that pods are told, which must be this machine's.
+    /// The listen address. Pods use it as their name server, and it must be an address of this machine.
     pub listen: SocketAddr,
-    /// Its folder; made if it is not there.
+    /// The directory for its socket and PID file. Created if missing.
     pub dir: PathBuf,
     /// The cluster's domain.
     pub domain: String,
     /// The ranges of services and pods.
     pub ranges: Vec<Cidr>,
-    /// The file that names its upstream servers; read again when it changes.
+    /// The `resolv.conf` that lists the upstream servers. Reloaded when it changes.
     pub resolv_conf: PathBuf,
 }
 
-/// Why the process cannot begin.
+/// Why the DNS server failed to start.
 #[derive(Debug, thiserror::Error)]
 #[error("{step} {what}")]
 pub struct ProcessError {
@@ -77,7 +76,7 @@ impl ProcessError {
 }
 
 impl ProcessConfig {
-    /// What the process says of itself.
+    /// The greeting that a process with this configuration sends.
     #[must_use]
     pub fn hello(&self) -> Hello {
         Hello {
@@ -98,7 +97,8 @@ impl ProcessConfig {
     }
 }
 
-/// Tells this program from any other, also of the same version: by the file that it was started from.
+/// Identifies the running binary by version, inode, size and modification time, so that builds of the same version
+/// differ.
 fn build() -> String {
     let file = fs::metadata("/proc/self/exe")
         .map(|file| format!("{}-{}-{}", file.ino(), file.size(), file.mtime()))
@@ -106,10 +106,10 @@ fn build() -> String {
     format!("{} {file}", env!("CARGO_PKG_VERSION"))
 }
 
-/// Answers until one of the reasons to end.
+/// Serves DNS until one of the exit conditions in the module documentation is met.
 ///
 /// # Errors
-/// [`ProcessError`] if it cannot begin.
+/// [`ProcessError`] if startup fails.
 pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     let mut dir = fs::DirBuilder::new();
     dir.recursive(true).mode(0o700);
@@ -133,20 +133,20 @@ pub async fn run(config: ProcessConfig) -> Result<(), ProcessError> {
     let (udp, tcp) = (&process.sockets.udp, &process.sockets.tcp);
     serving.spawn(Arc::clone(&process.resolver).serve_udp(Arc::clone(udp)));
     serving.spawn(Arc::clone(&process.resolver).serve_tcp(Arc::clone(tcp)));
-    tracing::info!(listen = %config.listen, "the resolver answers");
+    tracing::info!(listen = %config.listen, "DNS server started");
     tokio::select! {
         () = process.gave.notified() => {
             serving.abort_all();
-            tracing::info!("another process answers from now on");
+            tracing::info!("handed the sockets over to a new DNS server process");
             tokio::time::sleep(LAST_ANSWERS).await;
         }
-        why = process.look(&config, place) => tracing::info!(why, "the resolver ends"),
+        why = process.look(&config, place) => tracing::info!(why, "DNS server is exiting"),
     }
     listening.abort();
     Ok(())
 }
 
-/// Which file something is, so that another one of the same name is not taken for it.
+/// A file's device and inode, to detect that another file has replaced it.
 type Place = (u64, u64);
 
 fn open_feed(dir: &Path) -> Result<(UnixListener, Place), ProcessError> {
@@ -185,19 +185,19 @@ impl Process {
                     let me = Arc::clone(&self);
                     tokio::spawn(async move {
                         if let Err(error) = me.hear(stream).await {
-                            tracing::warn!(%error, "cannot understand what is told");
+                            tracing::warn!(%error, "cannot read updates from the agent");
                         }
                     });
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "nobody can tell anything; will try again");
+                    tracing::warn!(%error, "cannot accept a connection from the agent; will retry");
                     tokio::time::sleep(LOOK).await;
                 }
             }
         }
     }
 
-    /// Hears one agent out.
+    /// Handles one connection from an agent or a successor until it closes.
     async fn hear(&self, stream: UnixStream) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         let mut hello = serde_json::to_vec(&self.hello)?;
@@ -225,7 +225,7 @@ impl Process {
         }
     }
 
-    /// Waits until everything was told, so that a successor does not begin by knowing less.
+    /// Waits for the first full snapshot, so that a successor does not fail queries that its predecessor could answer.
     async fn first_word(&self) {
         let told = async {
             while !self.resolver.is_complete() {
@@ -233,11 +233,11 @@ impl Process {
             }
         };
         if tokio::time::timeout(FIRST_WORD_MAX, told).await.is_err() {
-            tracing::warn!("nobody has told what there is; answering without");
+            tracing::warn!("no records received from the agent; serving without them");
         }
     }
 
-    /// Follows the upstream servers, until there is a reason to end.
+    /// Reloads the upstream servers periodically. Returns the reason when the process should exit.
     async fn look(&self, config: &ProcessConfig, feed: Place) -> &'static str {
         let mut read = None;
         let mut away: Option<Instant> = None;
@@ -245,20 +245,20 @@ impl Process {
             self.follow(&config.resolv_conf, &mut read);
             match place(&config.dir.join(FEED)) {
                 Ok(now) if now == feed => {}
-                Ok(_) => return "another process has taken its place",
-                Err(_) => return "its folder is gone",
+                Ok(_) => return "another process has replaced it",
+                Err(_) => return "its directory was deleted",
             }
             if is_ours(config.listen.ip()) {
                 away = None;
             } else if away.get_or_insert_with(Instant::now).elapsed() > ADDRESS_AWAY_MAX {
-                return "its address is gone";
+                return "its listen address no longer exists";
             }
             tokio::time::sleep(LOOK).await;
         }
     }
 
     fn follow(&self, path: &Path, read: &mut Option<String>) {
-        // A file that is being replaced is there again at the next look.
+        // The file may be in the middle of being replaced. Try again at the next check.
         let Ok(text) = fs::read_to_string(path) else {
             return;
         };
@@ -271,7 +271,7 @@ impl Process {
     }
 }
 
-/// Whether the machine has an address.
+/// Whether `address` is an address of this machine.
 fn is_ours(address: IpAddr) -> bool {
     let tried = StdUdpSocket::bind((address, 0));
     !tried.is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)

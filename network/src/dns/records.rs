@@ -1,4 +1,4 @@
-//! What names need of a catalog, service by service. Everybody in the cluster may know it.
+//! The DNS data of each service, extracted from the catalog. It holds nothing that is secret within the cluster.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
@@ -8,44 +8,44 @@ use serde::{Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Protocol, Reach, ServiceKey};
 
-/// A service's names.
+/// The DNS data of one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Entry {
     /// The service's namespace.
     pub namespace: Arc<str>,
-    /// Its name.
+    /// The service's name.
     pub name: Arc<str>,
-    /// Where the name leads.
+    /// What the service's name resolves to.
     pub leads: Leads,
-    /// Its endpoints that may be named.
+    /// The endpoints that are published in DNS.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Group>,
 }
 
-/// Where a service's name leads.
+/// What a service's name resolves to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Leads {
-    /// To addresses of its own, where it has these ports.
+    /// The service's cluster IPs.
     Addresses {
-        /// The addresses.
+        /// The cluster IPs.
         ips: Vec<IpAddr>,
-        /// The ports.
+        /// The service's named ports.
         ports: Vec<Port>,
     },
-    /// To its endpoints.
+    /// The addresses of its endpoints (headless).
     Endpoints,
-    /// To another name.
+    /// Another DNS name (`ExternalName`).
     Name(Arc<str>),
 }
 
-/// A port that has a name.
+/// A named port, published as an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Port {
     /// Its name.
     pub name: Arc<str>,
-    /// Its transport, in lower case.
+    /// Its protocol, in lower case.
     pub protocol: String,
     /// Its number.
     pub port: u16,
@@ -60,18 +60,18 @@ pub struct Group {
     pub endpoints: Vec<Endpoint>,
 }
 
-/// An endpoint.
+/// An endpoint that is published in DNS.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Endpoint {
     /// Its address.
     pub ip: IpAddr,
-    /// The name that it asked for.
+    /// The endpoint's hostname, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hostname: Option<Arc<str>>,
 }
 
 impl Endpoint {
-    /// Its name below the service's: the one that it asked for, else its address with dashes.
+    /// The endpoint's label under the service's name: its hostname, or else its address with dashes.
     #[must_use]
     pub fn label(&self) -> String {
         match &self.hostname {
@@ -88,7 +88,7 @@ pub fn dashed(address: IpAddr) -> String {
 }
 
 impl Entry {
-    /// A service of a catalog; none if the catalog does not have it.
+    /// Extracts the entry of a service. Returns `None` if the catalog lacks the service.
     #[must_use]
     pub fn read(catalog: &Catalog, key: &ServiceKey) -> Option<Self> {
         let service = catalog.service(key)?;
@@ -125,7 +125,7 @@ impl Entry {
         })
     }
 
-    /// Its endpoints, without repetition.
+    /// The distinct endpoints of all groups.
     #[must_use]
     pub fn endpoints(&self) -> BTreeSet<&Endpoint> {
         self.groups
@@ -160,17 +160,17 @@ fn named<'a>(ports: impl Iterator<Item = (&'a Arc<str>, Protocol, u16)>) -> Vec<
 /// A service's namespace and name.
 pub(super) type Key = (Arc<str>, Arc<str>);
 
-/// Everything that the resolver knows.
+/// All records of the DNS server.
 #[derive(Clone, Debug, Default)]
 pub struct Records {
     namespaces: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Arc<Entry>>>,
     by_address: HashMap<IpAddr, BTreeSet<Key>>,
-    /// Whether everything that there was has been told once: only then "no such name" is true.
+    /// Whether a full snapshot has been received. Until then, an unknown name must not get NXDOMAIN.
     pub complete: bool,
 }
 
 impl Records {
-    /// The names of everything in a catalog.
+    /// The records of all services in a catalog.
     #[must_use]
     pub fn of(catalog: &Catalog) -> Self {
         let mut records = Self::default();
@@ -183,7 +183,7 @@ impl Records {
         records
     }
 
-    /// Takes a service in, in the place of what was known of it.
+    /// Adds or replaces a service.
     pub fn put(&mut self, entry: Entry) {
         self.remove(&entry.namespace, &entry.name);
         let key = (Arc::clone(&entry.namespace), Arc::clone(&entry.name));
@@ -195,7 +195,7 @@ impl Records {
         services.insert(key.1, Arc::new(entry));
     }
 
-    /// Forgets a service.
+    /// Removes a service.
     pub fn remove(&mut self, namespace: &str, name: &str) {
         let Some(services) = self.namespaces.get_mut(namespace) else {
             return;
@@ -217,7 +217,7 @@ impl Records {
         }
     }
 
-    /// A service.
+    /// Looks up a service.
     #[must_use]
     pub fn service(&self, namespace: &str, name: &str) -> Option<&Arc<Entry>> {
         self.namespaces.get(namespace)?.get(name)
@@ -229,19 +229,19 @@ impl Records {
         self.namespaces.contains_key(namespace)
     }
 
-    /// The services that an address belongs to.
+    /// The services that have `address` as a cluster IP or an endpoint.
     pub fn at(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Entry>> {
         let keys = self.by_address.get(&address).into_iter().flatten();
         keys.filter_map(|(namespace, name)| self.service(namespace, name))
     }
 
-    /// How many services there are.
+    /// The number of services.
     #[must_use]
     pub fn len(&self) -> usize {
         self.namespaces.values().map(BTreeMap::len).sum()
     }
 
-    /// Whether there are none.
+    /// Whether there are no services.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.namespaces.is_empty()

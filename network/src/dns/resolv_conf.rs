@@ -1,21 +1,21 @@
-//! The file that tells a machine or a pod whom to ask for names. Pure: text in, text out.
+//! Parses and formats `resolv.conf`. Pure.
 
 use std::fmt;
 use std::net::IpAddr;
 
-/// What `/etc/resolv.conf` says.
+/// The content of a `resolv.conf` file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResolvConf {
-    /// Who is asked, the first one first.
+    /// The name servers, in order of preference.
     pub servers: Vec<IpAddr>,
-    /// What is tried behind names that are not complete.
+    /// The search domains.
     pub searches: Vec<String>,
-    /// Options as they are written: `ndots:5`.
+    /// The options as written, such as `ndots:5`.
     pub options: Vec<String>,
 }
 
 impl ResolvConf {
-    /// Reads a file. What is not known is passed over, as every resolver does.
+    /// Parses a file. Unknown lines are ignored, as by other resolvers.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut read = Self::default();
@@ -24,12 +24,12 @@ impl ResolvConf {
             let mut words = line.split_whitespace().map(str::to_owned);
             match words.next().as_deref() {
                 Some("nameserver") => {
-                    // An address may say by which interface; that means nothing inside a pod.
+                    // Drop an IPv6 zone (`%eth0`), which is meaningless inside a pod.
                     let address = words.next().unwrap_or_default();
                     let address = address.split('%').next().unwrap_or("");
                     read.servers.extend(address.parse::<IpAddr>());
                 }
-                // Of several lines the last one counts.
+                // The last `search` or `domain` line wins.
                 Some("search") => read.searches = words.filter(|name| name != ".").collect(),
                 Some("domain") => read.searches = words.take(1).collect(),
                 Some("options") => read.options.extend(words),
@@ -39,7 +39,7 @@ impl ResolvConf {
         read
     }
 
-    /// Sets an option, in the place of an earlier one of that name.
+    /// Sets an option, replacing any with the same name.
     pub fn set_option(&mut self, option: &str) {
         let name = |option: &str| option.split(':').next().unwrap_or("").to_owned();
         self.options.retain(|known| name(known) != name(option));
@@ -47,7 +47,7 @@ impl ResolvConf {
     }
 }
 
-/// The text of the file.
+/// Formats the content of the file.
 impl fmt::Display for ResolvConf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.searches.is_empty() {

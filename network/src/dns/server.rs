@@ -1,5 +1,5 @@
-//! The sockets: datagrams and connections in, answers out. Names of the cluster are answered on the
-//! spot; a question for others waits in a task of its own and holds up nobody.
+//! Serves DNS over UDP and TCP. Cluster names are answered immediately. Forwarded queries wait in separate tasks, so
+//! they do not delay other clients.
 
 use std::io;
 use std::net::IpAddr;
@@ -19,37 +19,37 @@ use super::records::Records;
 use super::upstream::Upstream;
 use super::wire::{Asked, Transport, Unread, read};
 
-/// Connections at once; each holds a socket and at most two packets. For one more, the longest silent one
-/// of the client that has most is closed.
+/// Maximum TCP connections; each holds a socket and at most two packets. At the limit, the client with the most
+/// connections loses its longest-idle one.
 const CONNECTIONS_MAX: usize = 128;
 
-/// A connection on which nobody asks, or nobody reads, is closed after this.
+/// A TCP connection is closed if the client sends no query, or reads no response, for this long.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 
-/// The largest datagram that is read; questions are far smaller.
+/// Size of the UDP receive buffer. Real queries are far smaller.
 const DATAGRAM_MAX: usize = 4096;
 
-/// After an error of a socket: what caused it may pass, and must not use up the processor.
+/// Delay after a socket error, so that a persistent error does not cause a busy loop.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Answers questions.
+/// The DNS server's records and request handling.
 pub struct Resolver {
     settings: Settings,
     records: RwLock<Records>,
-    /// The way to other name servers.
+    /// Forwards queries to the upstream servers.
     pub upstream: Upstream,
 }
 
-/// How far the answer to a packet is.
+/// The result of handling a query locally.
 enum Begun {
     Ready(Vec<u8>),
-    /// Upstream is asked for a name; what comes before it in the answer is known.
+    /// The query must be forwarded. Holds the request, the upstream query and the CNAME records found so far.
     Upstream(Box<Asked>, Query, Answer),
     Nothing,
 }
 
 impl Resolver {
-    /// A resolver that knows nothing yet.
+    /// Creates a resolver without records or upstream servers.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self {
@@ -59,12 +59,12 @@ impl Resolver {
         }
     }
 
-    /// Changes what is known.
+    /// Updates the records under the write lock.
     pub fn learn(&self, change: impl FnOnce(&mut Records)) {
         change(&mut self.records.write().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// Whether everything there is has been told once.
+    /// Whether a full snapshot has been received.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         let records = self.records.read();
@@ -77,7 +77,8 @@ impl Resolver {
             Err(Unread::Ignore) => return Begun::Nothing,
             Err(Unread::Refuse(bytes)) => return Begun::Ready(bytes),
         };
-        // A counter would be even for all questions of clients that ask for both families each time.
+        // Rotate randomly. With a counter, a client that always queries both A and AAAA would get only even offsets
+        // for one of them.
         let turn = usize::from(rand::random::<u16>());
         let decision = {
             let records = self.records.read().unwrap_or_else(PoisonError::into_inner);
@@ -118,14 +119,14 @@ impl Resolver {
         }
     }
 
-    /// Answers datagrams for as long as it is polled.
+    /// Serves UDP queries until the future is dropped.
     pub async fn serve_udp(self: Arc<Self>, socket: Arc<UdpSocket>) {
         let mut bytes = [0; DATAGRAM_MAX];
         loop {
             let (count, from) = match socket.recv_from(&mut bytes).await {
                 Ok(received) => received,
                 Err(error) => {
-                    tracing::debug!(%error, "cannot receive");
+                    tracing::debug!(%error, "cannot receive a DNS query");
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
@@ -135,7 +136,7 @@ impl Resolver {
                 Begun::Ready(bytes) => send(&socket, &bytes, from).await,
                 Begun::Upstream(asked, query, begun) => {
                     let (me, socket) = (Arc::clone(&self), Arc::clone(&socket));
-                    // Bounded by what a client may have open: one more is refused at once.
+                    // The per-client query limit bounds these tasks: queries beyond it fail immediately.
                     tokio::spawn(async move {
                         let begun = (&*asked, &query, begun);
                         if let Some(bytes) = me.finish(from.ip(), begun).await {
@@ -148,7 +149,7 @@ impl Resolver {
         }
     }
 
-    /// Answers on connections for as long as it is polled.
+    /// Serves TCP connections until the future is dropped.
     pub async fn serve_tcp(self: Arc<Self>, listener: Arc<TcpListener>) {
         let door = Door::new(Limits {
             strangers: CONNECTIONS_MAX,
@@ -163,7 +164,7 @@ impl Resolver {
                     () = place.dismissed() => Ok(()),
                 };
                 if let Err(error) = ended {
-                    tracing::debug!(%error, "a connection failed");
+                    tracing::debug!(%error, "DNS connection failed");
                 }
             });
         }
@@ -208,7 +209,7 @@ fn ready(asked: &Asked, answer: Answer, authoritative: bool) -> Begun {
     match asked.reply(answer, authoritative) {
         Ok(bytes) => Begun::Ready(bytes),
         Err(error) => {
-            tracing::debug!(%error, "an answer cannot be written");
+            tracing::debug!(%error, "cannot encode a DNS response");
             let failed = Answer::code(ResponseCode::ServFail);
             asked
                 .reply(failed, false)
@@ -219,6 +220,6 @@ fn ready(asked: &Asked, answer: Answer, authoritative: bool) -> Begun {
 
 async fn send(socket: &UdpSocket, bytes: &[u8], to: std::net::SocketAddr) {
     if let Err(error) = socket.send_to(bytes, to).await {
-        tracing::debug!(%error, "cannot answer");
+        tracing::debug!(%error, "cannot send a DNS response");
     }
 }

@@ -1,4 +1,4 @@
-//! Where a process gets its sockets from: from the one before it, or from the system.
+//! Obtains the DNS server's sockets: takes them over from the previous process, or binds new ones.
 
 use std::fs;
 use std::io;
@@ -16,50 +16,55 @@ use super::feed::{Hello, Line};
 use super::handover;
 use super::process::{FEED, PID, ProcessConfig, ProcessError};
 
-/// A process that lives gives its sockets at once; one that does not is ended.
+/// Timeout for the socket handover. A previous process that exceeds it is killed.
 const HANDOVER_MAX: Duration = Duration::from_secs(2);
 
-/// How long a process that was killed may take to be gone.
+/// How long to wait for a killed process to exit.
 const DEATH_MAX: Duration = Duration::from_secs(2);
 
-/// Between two looks whether it is.
+/// Interval for polling whether a killed process has exited.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Bytes of questions that may wait while the processor is busy with something else.
+/// Size of the UDP socket's receive buffer, which holds queries while the CPU is busy.
 const RECEIVE_BUFFER: usize = 1 << 20;
 
-/// The sockets of a resolver.
+/// The UDP socket and TCP listener of the DNS server.
 pub(super) struct Sockets {
     pub(super) udp: Arc<UdpSocket>,
     pub(super) tcp: Arc<TcpListener>,
 }
 
-/// How a process begins.
+/// How the process obtained its sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Begins {
-    /// Nobody answered before.
+    /// It bound new sockets.
     Anew,
-    /// Another one did until now, and knew what there is.
+    /// It took them over from a running process, which had records.
     AfterAnother,
 }
 
-/// Takes the sockets of the process that answers, or makes new ones.
+/// Takes over the sockets of the running DNS server, or binds new ones.
 ///
 /// # Errors
-/// [`ProcessError`] if the address cannot be had.
+/// [`ProcessError`] if the address cannot be bound.
 pub(super) async fn acquire(config: &ProcessConfig) -> Result<(Sockets, Begins), ProcessError> {
     match timeout(HANDOVER_MAX, take_over(config)).await {
         Ok(Ok(Some(sockets))) => return Ok((sockets, Begins::AfterAnother)),
         Ok(Ok(None)) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "no process gives its sockets"),
-        Err(_) => tracing::warn!("the process before does not give its sockets; it is ended"),
+        Ok(Err(error)) => {
+            tracing::debug!(%error, "no previous DNS server to take the sockets from")
+        }
+        Err(_) => {
+            tracing::warn!("the previous DNS server did not hand over its sockets; killing it")
+        }
     }
     end_other(&config.dir).await;
     let sockets = bind(config).map_err(ProcessError::new("listen at", config.listen))?;
     Ok((sockets, Begins::Anew))
 }
 
-/// None if the other one answers somewhere else: it ends, and its sockets are of no use.
+/// Requests the sockets of the running process, which then exits. Returns `None` if they are bound to a different
+/// address.
 async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
     let stream = UnixStream::connect(config.dir.join(FEED)).await?;
     let mut stream = BufReader::new(stream);
@@ -84,7 +89,7 @@ async fn take_over(config: &ProcessConfig) -> io::Result<Option<Sockets>> {
 fn bind(config: &ProcessConfig) -> io::Result<Sockets> {
     let udp = StdUdpSocket::bind(config.listen)?;
     if let Err(error) = rustix::net::sockopt::set_socket_recv_buffer_size(&udp, RECEIVE_BUFFER) {
-        tracing::debug!(%error, "the socket keeps its usual room");
+        tracing::debug!(%error, "cannot enlarge the UDP receive buffer; using the default");
     }
     let tcp = StdTcpListener::bind(config.listen)?;
     udp.set_nonblocking(true)?;
@@ -95,13 +100,13 @@ fn bind(config: &ProcessConfig) -> io::Result<Sockets> {
     })
 }
 
-/// Ends the process that the folder belongs to, if it lives: it holds the address.
+/// Kills the process in the directory's PID file, if it is still running, to free the address.
 async fn end_other(dir: &Path) {
     let Some(pid) = living(dir) else {
         return;
     };
     if let Err(error) = kill_process(pid, Signal::KILL) {
-        tracing::warn!(%error, "cannot end the process before");
+        tracing::warn!(%error, "cannot kill the previous DNS server");
         return;
     }
     let began = Instant::now();
@@ -110,7 +115,8 @@ async fn end_other(dir: &Path) {
     }
 }
 
-/// The process of a folder, if there is one: ids are used again, so its command line must fit.
+/// The PID in the directory's PID file, if that process is running. PIDs are reused, so its command line must contain
+/// the directory.
 fn living(dir: &Path) -> Option<Pid> {
     let pid: i32 = fs::read_to_string(dir.join(PID))
         .ok()?

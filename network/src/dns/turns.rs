@@ -1,5 +1,5 @@
-//! Whose question is asked upstream next. What can be under way at once is shared by those who ask:
-//! a pod that asks for names which nobody answers waits for itself, not others for it.
+//! Limits concurrent upstream queries, overall and per client. A pod whose queries hang delays only itself, not other
+//! pods.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -9,21 +9,20 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-/// Questions on their way upstream; each holds a socket and some kilobytes. One more waits.
+/// Maximum upstream queries in flight; each holds a socket and a few kilobytes. Further queries wait.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// How many of these may be one client's.
+/// Maximum upstream queries in flight per client.
 const SHARE_MAX: usize = IN_FLIGHT_MAX / 4;
 
-/// Questions of one client that are under way or wait, each for two seconds at most. One more is
-/// refused at once.
+/// Maximum queries per client that are in flight or waiting, each for at most two seconds. Further queries fail
+/// immediately.
 const OPEN_MAX: usize = 256;
 
-/// Clients that are remembered, before those that ask nothing are forgotten: more than there are
-/// pods on a node.
+/// Idle clients are dropped when the table reaches this size. It exceeds the number of pods on a node.
 const CLIENTS_MAX: usize = 512;
 
-/// The turns of all clients.
+/// The slots for upstream queries, overall and per client.
 pub(super) struct Turns {
     all: Semaphore,
     clients: Mutex<HashMap<IpAddr, Arc<Client>>>,
@@ -34,13 +33,13 @@ struct Client {
     open: Arc<Semaphore>,
 }
 
-/// A question that may wait for its turn.
+/// An admitted query, which may wait for a slot.
 pub(super) struct Open {
     client: Arc<Client>,
     _open: OwnedSemaphorePermit,
 }
 
-/// A question's turn, until it is dropped.
+/// Permission to send one upstream query. Released on drop.
 pub(super) struct Turn<'a> {
     _share: SemaphorePermit<'a>,
     _all: SemaphorePermit<'a>,
@@ -56,7 +55,7 @@ impl Default for Turns {
 }
 
 impl Turns {
-    /// Takes in a question of a client; none if too many of its questions are open.
+    /// Admits a client's query. Returns `None` if the client has too many pending queries.
     pub(super) fn open(&self, from: IpAddr) -> Option<Open> {
         let client = self.client(from);
         let open = Arc::clone(&client.open).try_acquire_owned().ok()?;
@@ -80,8 +79,7 @@ impl Turns {
         Arc::clone(clients.entry(from).or_insert_with(new))
     }
 
-    /// Waits for a question's turn: first among its client's own, then among all. None if it does
-    /// not come in time.
+    /// Waits for a per-client slot, then for a global one. Returns `None` if `until` passes first.
     pub(super) async fn wait<'a>(&'a self, open: &'a Open, until: Instant) -> Option<Turn<'a>> {
         let turn = async {
             let share = open.client.share.acquire().await.ok()?;

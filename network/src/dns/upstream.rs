@@ -1,6 +1,5 @@
-//! Asks others for names that are not the cluster's: each server of `/etc/resolv.conf` in its turn,
-//! from a port and with an id that nobody can guess. A server that is away is asked last. What
-//! several ask at the same time is asked once.
+//! Forwards external names to the servers in `/etc/resolv.conf`, one after another, with a random source port and query
+//! ID. Unresponsive servers are tried last. Identical concurrent queries are sent only once.
 
 use std::collections::HashMap;
 use std::io;
@@ -20,20 +19,19 @@ use super::cache::{Cache, Question};
 use super::turns::Turns;
 use super::wire::{Asked, UDP_MAX};
 
-/// Where name servers listen.
 const PORT: u16 = 53;
 
-/// How long a client waits for a name that nobody answers: less than clients' own patience, so that
-/// they hear a "no" from us before they ask again.
+/// Total timeout of a forwarded query. It is shorter than clients' timeouts, so that they get SERVFAIL before they
+/// retry.
 const PATIENCE: Duration = Duration::from_millis(1900);
 
-/// Servers that are asked; resolvers never know more than these.
+/// Maximum number of upstream servers, as in libc resolvers.
 const SERVERS_MAX: usize = 3;
 
-/// For so long a server that did not answer is asked after the others.
+/// For this long after a failure, a server is tried after the others.
 const AWAY: Duration = Duration::from_secs(10);
 
-/// The way to other name servers.
+/// Forwards queries to upstream servers and caches the responses.
 pub struct Upstream {
     own: IpAddr,
     state: Mutex<State>,
@@ -44,24 +42,24 @@ pub struct Upstream {
 struct State {
     servers: Vec<Server>,
     cache: Cache,
-    /// What is being asked; its answer comes there, or none.
+    /// Queries in flight, each with a channel for its response.
     under_way: HashMap<Question, Heard>,
 }
 
-/// Where an answer comes that somebody else asks for.
+/// Receives the response to a query that another task is sending.
 type Heard = watch::Receiver<Option<Answer>>;
 
-/// How far a question is.
+/// The result of looking a query up in the cache and among the queries in flight.
 enum Begun<'a> {
-    /// It was answered before.
+    /// The response is cached.
     Answered(Answer),
-    /// Somebody else asks it.
+    /// Another task is already sending this query.
     UnderWay(Heard),
-    /// We have to ask it.
+    /// This task must send the query.
     Ours(Asking<'a>),
 }
 
-/// A question that we ask for all who want to know, until this is dropped.
+/// Registers a query as in flight until dropped, so that other tasks can wait for its response.
 struct Asking<'a> {
     upstream: &'a Upstream,
     question: Question,
@@ -77,23 +75,23 @@ impl Drop for Asking<'_> {
 #[derive(Clone, Debug)]
 struct Server {
     address: SocketAddr,
-    /// Since when it does not answer.
+    /// When the server last failed. `None` if its last query succeeded.
     away: Option<Instant>,
 }
 
-/// Why a server's word is of no use.
+/// Why an upstream server gave no usable response.
 #[derive(Debug, thiserror::Error)]
 enum NoAnswer {
-    #[error("no answer in time")]
+    #[error("timed out")]
     Late(#[from] tokio::time::error::Elapsed),
-    #[error("cannot be asked")]
+    #[error("socket error")]
     Socket(#[from] io::Error),
-    #[error("the question cannot be written, or the answer not be read")]
+    #[error("cannot encode the query or decode the response")]
     Wire(#[from] hickory_proto::ProtoError),
 }
 
 impl Upstream {
-    /// A way to nobody yet, for a resolver that answers at an address.
+    /// Creates a forwarder without upstream servers. `own` is the address of this DNS server.
     #[must_use]
     pub fn new(own: IpAddr) -> Self {
         Self {
@@ -103,13 +101,13 @@ impl Upstream {
         }
     }
 
-    /// Asks these servers from now on. Asking ourselves would never end: we are left out.
+    /// Sets the upstream servers. This server's own address is excluded, because it would cause a forwarding loop.
     pub fn ask(&self, servers: &[IpAddr]) {
         let wanted = servers.iter().filter(|server| **server != self.own);
         self.ask_at(wanted.map(|server| SocketAddr::new(*server, PORT)));
     }
 
-    /// Asks servers at these ports.
+    /// Sets the upstream servers with explicit ports.
     pub(super) fn ask_at(&self, servers: impl Iterator<Item = SocketAddr>) {
         let mut state = self.state();
         let known = std::mem::take(&mut state.servers);
@@ -123,7 +121,8 @@ impl Upstream {
         state.servers = servers.collect();
     }
 
-    /// What upstream says of a name that a client asks for; none if nobody there can be asked.
+    /// Resolves a query from the cache or upstream. Returns `None` if no server responds in time or the client exceeds
+    /// its limit.
     pub async fn resolve(&self, from: IpAddr, query: &Query, asked: &Asked) -> Option<Answer> {
         let question = Question::new(query, asked.dnssec(), asked.unchecked());
         if let Some(answer) = self.state().cache.get(&question, Instant::now()) {
@@ -131,16 +130,16 @@ impl Upstream {
         }
         let deadline = Instant::now() + PATIENCE;
         let Some(open) = self.turns.open(from) else {
-            tracing::debug!(%from, "too many of its questions are open");
+            tracing::debug!(%from, "query refused: the client has too many pending queries");
             return None;
         };
-        // Only those who have their turn ask: nobody waits for the turn of somebody else.
+        // A query counts as in flight only once it has a slot, so joining it never waits for another client's slot.
         let asked_already = self.state().under_way.get(&question).cloned();
         if let Some(heard) = asked_already {
             return hear(heard).await;
         }
         let Some(turn) = self.turns.wait(&open, deadline).await else {
-            tracing::debug!(%from, "too many questions are on their way upstream");
+            tracing::debug!(%from, "query refused: too many upstream queries are in flight");
             return None;
         };
         let asking = match self.begin(question) {
@@ -191,7 +190,7 @@ impl Upstream {
                     if matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain) {
                         return Some(answer);
                     }
-                    // Another one may know better.
+                    // Try the next server, but keep this error response as the fallback.
                     said = Some(answer);
                 }
                 Err(error) => self.note(*server, Some(&error)),
@@ -200,7 +199,7 @@ impl Upstream {
         said
     }
 
-    /// Whom to ask: first those that answered last time. A single one is asked twice: a datagram
+    /// The servers in the order to try them: responsive ones first. A single server is listed twice, because a datagram
     /// may be lost.
     fn in_turn(&self) -> Vec<SocketAddr> {
         let now = Instant::now();
@@ -217,7 +216,7 @@ impl Upstream {
         addresses
     }
 
-    /// Remembers how a server behaved, and tells of it when that has changed.
+    /// Records whether a server responded, and logs when that changes.
     fn note(&self, address: SocketAddr, error: Option<&NoAnswer>) {
         let mut state = self.state();
         let mut all = state.servers.iter_mut();
@@ -226,12 +225,12 @@ impl Upstream {
         };
         match (error, server.away) {
             (Some(error), None) => {
-                tracing::warn!(server = %address.ip(), %error, "a name server does not answer");
+                tracing::warn!(server = %address.ip(), %error, "upstream DNS server is not responding");
                 server.away = Some(Instant::now());
             }
             (Some(_), Some(_)) => server.away = Some(Instant::now()),
             (None, Some(_)) => {
-                tracing::info!(server = %address.ip(), "the name server answers again");
+                tracing::info!(server = %address.ip(), "upstream DNS server is responding again");
                 server.away = None;
             }
             (None, None) => {}
@@ -243,13 +242,13 @@ impl Upstream {
     }
 }
 
-/// Waits for the answer to what somebody else asks; none if they hear none.
+/// Waits for the response to another task's query. Returns `None` if that query fails.
 async fn hear(mut answer: Heard) -> Option<Answer> {
     let heard = answer.wait_for(Option::is_some).await;
     heard.ok()?.clone()
 }
 
-/// Asks one server, again by TCP if its answer did not fit into a datagram.
+/// Queries one server over UDP, and again over TCP if the response is truncated.
 async fn exchange(server: SocketAddr, query: &Query, asked: &Asked) -> Result<Answer, NoAnswer> {
     let mut message = Message::new(rand::random(), MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
@@ -262,8 +261,7 @@ async fn exchange(server: SocketAddr, query: &Query, asked: &Asked) -> Result<An
     if !heard.metadata.truncation {
         return Ok(taken(heard));
     }
-    // What fits is better than nothing where no connection can be made; whoever asked is told that
-    // it is not all.
+    // If TCP fails, return the truncated response with its TC flag set.
     Ok(taken(by_tcp(server, &message).await.unwrap_or(heard)))
 }
 
@@ -289,7 +287,7 @@ async fn by_udp(server: SocketAddr, message: &Message) -> Result<Message, NoAnsw
     let mut bytes = [0; UDP_MAX as usize];
     loop {
         let count = socket.recv(&mut bytes).await?;
-        // Something else than the answer may be somebody's attempt to answer in its place.
+        // Ignore packets that do not match the query: they may be spoofed.
         let heard = bytes.get(..count).map(Message::from_bytes);
         if let Some(Ok(heard)) = heard
             && answers(&heard, message)
@@ -313,11 +311,14 @@ async fn by_tcp(server: SocketAddr, message: &Message) -> Result<Message, NoAnsw
     if answers(&heard, message) {
         return Ok(heard);
     }
-    let other = io::Error::new(io::ErrorKind::InvalidData, "an answer to something else");
+    let other = io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the DNS response does not match the query",
+    );
     Err(other.into())
 }
 
-/// Whether a message answers another one.
+/// Whether a message is the response to a query: same ID and same question.
 fn answers(heard: &Message, asked: &Message) -> bool {
     heard.metadata.id == asked.metadata.id
         && heard.metadata.message_type == MessageType::Response

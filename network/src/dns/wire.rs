@@ -1,5 +1,5 @@
-//! Packets: what a client's bytes ask, and how an answer becomes bytes that the client can take.
-//! Pure. Bytes from outside never panic here; what cannot be read is answered `FORMERR`.
+//! Parses DNS queries and encodes responses within the client's size limit. Pure. Never panics on untrusted input: a
+//! malformed query gets `FORMERR`.
 
 use hickory_proto::ProtoError;
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
@@ -8,49 +8,49 @@ use hickory_proto::serialize::binary::{BinDecodable as _, BinEncodable as _, Bin
 
 use super::answer::Answer;
 
-/// What every client can take by UDP.
+/// Maximum UDP response size for clients without EDNS.
 const PLAIN_MAX: u16 = 512;
 
-/// What we send and take by UDP from whoever can: no path breaks that into fragments.
+/// Maximum UDP message size with EDNS. It is small enough to avoid IP fragmentation.
 pub const UDP_MAX: u16 = 1232;
 
-/// The bytes of a header: less than that cannot even be refused.
+/// Size of the DNS header. A shorter packet cannot even get an error response.
 const HEADER: usize = 12;
 
-/// The bit of a header's third byte that marks answers.
+/// The QR bit in the header's third byte, which marks responses.
 const IS_ANSWER: u8 = 0x80;
 
-/// How a question came, which bounds the answer.
+/// The transport of a query, which determines the maximum response size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
-    /// As one datagram.
+    /// UDP.
     Udp,
-    /// On a connection.
+    /// TCP.
     Tcp,
 }
 
-/// A question that was read.
+/// A parsed DNS request.
 #[derive(Clone, Debug)]
 pub struct Asked {
-    /// What was asked.
+    /// The question.
     pub query: Query,
     message: Message,
     transport: Transport,
 }
 
-/// What came instead of a question.
+/// How to handle a packet that is not a valid query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unread {
-    /// Nothing that may be answered: an answer, or less than a header.
+    /// Drop it: it is a response, or shorter than a header.
     Ignore,
-    /// Something that is answered with these bytes.
+    /// Send this encoded error response.
     Refuse(Vec<u8>),
 }
 
-/// Reads a packet.
+/// Parses a packet.
 ///
 /// # Errors
-/// [`Unread`] for everything but one well-formed question.
+/// [`Unread`] unless it is a well-formed query with exactly one question.
 pub fn read(bytes: &[u8], transport: Transport) -> Result<Asked, Unread> {
     let header = bytes.get(..HEADER).ok_or(Unread::Ignore)?;
     if header.get(2).is_none_or(|flags| flags & IS_ANSWER != 0) {
@@ -81,7 +81,7 @@ pub fn read(bytes: &[u8], transport: Transport) -> Result<Asked, Unread> {
     Ok(asked)
 }
 
-/// A refusal of a packet of which only the header can be trusted.
+/// Builds an error response from only the header of a packet.
 fn refuse(header: &[u8], code: ResponseCode) -> Unread {
     let byte = |at: usize| header.get(at).copied().unwrap_or(0);
     let id = u16::from_be_bytes([byte(0), byte(1)]);
@@ -91,23 +91,23 @@ fn refuse(header: &[u8], code: ResponseCode) -> Unread {
 }
 
 impl Asked {
-    /// Whether the client can take signatures.
+    /// Whether the client accepts DNSSEC records (the DO bit).
     #[must_use]
     pub fn dnssec(&self) -> bool {
         let edns = self.message.edns.as_ref();
         edns.is_some_and(|edns| edns.flags().dnssec_ok)
     }
 
-    /// Whether the client checks signatures itself.
+    /// Whether the client validates DNSSEC itself (the CD bit).
     #[must_use]
     pub const fn unchecked(&self) -> bool {
         self.message.metadata.checking_disabled
     }
 
-    /// The bytes of an answer; `authoritative` if nobody knows better.
+    /// Encodes the response, truncating it to the client's size limit.
     ///
     /// # Errors
-    /// The answer cannot be written, which only happens to records that were read from somewhere.
+    /// A record cannot be encoded. This happens only with records from upstream.
     pub fn reply(&self, answer: Answer, authoritative: bool) -> Result<Vec<u8>, ProtoError> {
         let mut message = Message::response(self.message.metadata.id, OpCode::Query);
         message.metadata.authoritative = authoritative;
@@ -139,8 +139,8 @@ impl Asked {
     }
 }
 
-/// Leaves out what does not fit: first what was not asked for, then the last of the answers, which
-/// is then told. Clients that do not ask again by TCP still have the answers that fit.
+/// Encodes a message in at most `room` bytes. Drops the additional section first, then sets TC and drops the authority
+/// section and trailing answers. Clients that do not retry over TCP still get the answers that fit.
 fn fit(mut message: Message, room: u16) -> Result<Vec<u8>, ProtoError> {
     let room_bytes = usize::from(room);
     let bytes = encode(&message)?;

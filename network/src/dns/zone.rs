@@ -1,4 +1,4 @@
-//! The names and records that the cluster's zone is made of. Pure.
+//! Builds the names and records of the cluster's DNS zone. Pure.
 
 use std::net::IpAddr;
 
@@ -8,20 +8,20 @@ use hickory_proto::rr::{Name, RData, Record};
 use super::records::{Endpoint, Entry};
 use super::{Settings, TTL};
 
-/// The cluster's zone, whose names are made here.
+/// The cluster's DNS zone.
 pub(super) struct Zone {
     pub(super) domain: Name,
 }
 
 impl Zone {
-    /// None if the domain is no name, which settings that were checked never have.
+    /// Returns `None` if the domain is invalid, which validated settings rule out.
     pub(super) fn new(settings: &Settings) -> Option<Self> {
         let mut domain = Name::from_ascii(&settings.domain).ok()?;
         domain.set_fqdn(true);
         Some(Self { domain })
     }
 
-    /// A name in the zone; none if it would be too long for a name.
+    /// Prepends `labels` to the cluster domain. Returns `None` if the name would be too long.
     pub(super) fn name(&self, labels: &[&str]) -> Option<Name> {
         let bytes = labels.iter().map(|label| label.as_bytes());
         Name::from_labels(bytes)

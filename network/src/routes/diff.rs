@@ -1,4 +1,4 @@
-//! What to change in the kernel. Pure.
+//! Computes the changes that turn the kernel's routes into the desired ones. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,59 +8,59 @@ use super::Mac;
 use super::plan::{Device, Hop, Plan};
 use crate::catalog::Cidr;
 
-/// What of ours the kernel has.
+/// The cluster's routes and VXLAN state, as found in the kernel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// Our routes.
+    /// The cluster's routes.
     pub routes: BTreeMap<Cidr, Hop>,
-    /// The device, as far as it is one that we would make; a field that differs makes it another.
+    /// The VXLAN device, if it exists and is configured the way Skiff creates it.
     pub device: Option<Device>,
-    /// A device of that name is there, whatever it is.
+    /// Whether any device with that name exists, even a misconfigured one.
     pub has_device: bool,
-    /// Who is at which address on the device.
+    /// The device's neighbour (ARP) entries.
     pub neighbours: BTreeSet<(IpAddr, Mac)>,
-    /// Behind which machine somebody is.
+    /// The device's forwarding database (FDB): the node address for each MAC address.
     pub forwarding: BTreeSet<(Mac, IpAddr)>,
 }
 
-/// One change.
+/// One change to the kernel's routing state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Takes a route away.
+    /// Removes a route.
     RemoveRoute(Cidr, Hop),
-    /// Takes the device away, and with it all that hangs on it.
+    /// Removes the VXLAN device, with its routes, neighbour entries and FDB entries.
     RemoveDevice,
-    /// Makes the device.
+    /// Creates the VXLAN device.
     MakeDevice(Device),
-    /// Forgets a neighbour on the device.
+    /// Removes a neighbour entry from the device.
     RemoveNeighbour(IpAddr, Mac),
-    /// Forgets behind which machine somebody is.
+    /// Removes an FDB entry.
     RemoveForwarding(Mac, IpAddr),
-    /// Notes behind which machine somebody is.
+    /// Adds an FDB entry.
     AddForwarding(Mac, IpAddr),
-    /// Notes who is at an address on the device.
+    /// Adds or replaces a neighbour entry on the device.
     SetNeighbour(IpAddr, Mac),
-    /// Makes a route. Where somebody else has one, it stays theirs: the kernel refuses.
+    /// Adds a route. If another program has the same route, the kernel rejects the change and keeps that route.
     AddRoute(Cidr, Hop),
 }
 
-/// For people who read the log, much as `ip` and `bridge` write it.
+/// Formats the change for logs, similar to the `ip` and `bridge` commands.
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RemoveRoute(range, hop) => write!(f, "remove the route {range} {hop}"),
             Self::RemoveDevice => f.write_str("remove the VXLAN device"),
-            Self::MakeDevice(device) => write!(f, "make the VXLAN device {}", device.name),
+            Self::MakeDevice(device) => write!(f, "create the VXLAN device {}", device.name),
             Self::RemoveNeighbour(at, mac) => write!(f, "remove the neighbour {at} {mac}"),
-            Self::RemoveForwarding(mac, to) => write!(f, "remove the forwarding {mac} to {to}"),
-            Self::AddForwarding(mac, to) => write!(f, "add the forwarding {mac} to {to}"),
+            Self::RemoveForwarding(mac, to) => write!(f, "remove the FDB entry {mac} to {to}"),
+            Self::AddForwarding(mac, to) => write!(f, "add the FDB entry {mac} to {to}"),
             Self::SetNeighbour(at, mac) => write!(f, "set the neighbour {at} {mac}"),
             Self::AddRoute(range, hop) => write!(f, "add the route {range} {hop}"),
         }
     }
 }
 
-/// The changes that make what is there what is planned, in an order in which each is possible.
+/// The changes that turn the observed state into the desired state, in dependency order.
 #[must_use]
 pub fn diff(plan: &Plan, observed: &Observed) -> Vec<Change> {
     let mut changes = Vec::new();
@@ -76,11 +76,11 @@ pub fn diff(plan: &Plan, observed: &Observed) -> Vec<Change> {
     if !keeps_device {
         changes.extend(plan.device.clone().map(Change::MakeDevice));
     }
-    // With the device goes all that hangs on it.
+    // Removing the device also removes its neighbour and FDB entries.
     let nothing = Observed::default();
     let left = if keeps_device { observed } else { &nothing };
     let gone = left.neighbours.difference(&plan.neighbours);
-    // An address that somebody else has now is set anew below.
+    // Skip an address whose MAC address has changed: `SetNeighbour` below replaces its entry.
     let gone = gone.filter(|(at, _)| !plan.neighbours.iter().any(|(new, _)| new == at));
     changes.extend(gone.map(|(at, mac)| Change::RemoveNeighbour(*at, *mac)));
     let gone = left.forwarding.difference(&plan.forwarding);

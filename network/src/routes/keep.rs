@@ -1,5 +1,5 @@
-//! Keeps the kernel's routes as planned: looks, plans, does what differs. Woken by nodes that come,
-//! go or change, and by the kernel, whose routes vanish with a link that goes down.
+//! Keeps the kernel's routes in sync with the desired ones. Runs when nodes change, and on netlink notifications,
+//! because the kernel removes the routes of a link that goes down.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,46 +13,46 @@ use super::plan::{Me, Plan, plan};
 use super::{Claim, Kernel, KernelError, Overlay, Unmarked};
 use crate::catalog::{Catalog, Cidr, Node};
 
-/// The harm of a lost wake-up lasts no longer than this.
+/// Interval of the periodic resync. Limits the delay after a lost wake-up.
 const RESYNC: Duration = Duration::from_secs(30);
 
-/// The wait after the kernel refused something.
+/// Delay before retrying after a kernel error.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The kernel tells of every link; while many pods start, they are taken together.
+/// Minimum time between passes. Batches the link notifications that arrive while many pods start.
 const PASS_GAP: Duration = Duration::from_millis(100);
 
-/// What is to be told of the routes.
+/// The status of the routes, for reporting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Routes are as planned.
+    /// Whether the routes have been fully applied at least once.
     pub done: bool,
-    /// Why they are not.
+    /// The error of the last pass, if it failed.
     pub error: Option<String>,
-    /// Nodes whose pods can't be reached from here, and why.
+    /// Nodes whose pods cannot be reached from this node, each with the reason.
     pub unreachable: BTreeMap<Arc<str>, String>,
 }
 
-/// Keeps the routes of one machine.
+/// Keeps the routes of one machine in sync.
 #[derive(Clone, Debug)]
 pub struct Keeper {
     /// This node.
     pub me: Me,
 }
 
-/// What a pass came to.
+/// The result of one pass.
 #[derive(Debug)]
 struct Passed {
-    /// Nodes whose pods can't be reached, and why.
+    /// Nodes whose pods cannot be reached, each with the reason.
     unreachable: BTreeMap<Arc<str>, String>,
-    /// What the kernel refused. Everything else was done.
+    /// The changes that the kernel rejected. All others were applied.
     refused: Vec<KernelError>,
 }
 
 impl Keeper {
-    /// Runs until nobody shows a catalog any more. The routes stay: the pods do as well.
+    /// Runs until the catalog's sender is dropped. Leaves the routes in place, because the pods keep running.
     pub async fn run(self, mut catalog: watch::Receiver<Arc<Catalog>>, told: watch::Sender<Seen>) {
-        // What an empty catalog does not know must not be taken away.
+        // Wait for the initial sync: an empty catalog would remove all routes.
         if catalog.wait_for(|catalog| catalog.synced).await.is_err() {
             return;
         }
@@ -64,17 +64,17 @@ impl Keeper {
         }
     }
 
-    /// Keeps the routes until the kernel's connection fails or nobody shows a catalog.
+    /// Syncs the routes until netlink cannot be opened or the catalog's sender is dropped.
     async fn connected(
         &self,
         catalog: &mut watch::Receiver<Arc<Catalog>>,
         told: &watch::Sender<Seen>,
     ) -> Result<(), KernelError> {
-        // Listening comes first, so that nothing between the look and the wait is missed.
+        // Subscribe before reading the routes, so that no change is missed.
         let mut changes = Kernel::changes()?;
         let kernel = Kernel::open()?;
-        // Another cluster's agent of an older release makes its routes anew when they are gone; to take
-        // them away again and again would be a fight.
+        // Remove all unmarked routes only in the first pass. An older agent of another cluster would recreate its own,
+        // and the two agents would loop.
         let mut unmarked = Unmarked::All;
         loop {
             let shown = Arc::clone(&catalog.borrow_and_update());
@@ -93,13 +93,13 @@ impl Keeper {
                 Some(()) = changes.next() => {}
                 () = tokio::time::sleep(wait) => {}
             }
-            // One pass answers all that was told until now.
+            // Discard the queued notifications: the next pass covers them all.
             while let Some(Some(())) = futures_util::FutureExt::now_or_never(changes.next()) {}
         }
     }
 
-    /// Brings the kernel to what is planned. What is refused is tried a second time: another agent on
-    /// this machine may have been doing the same at the same time.
+    /// Applies the desired routes. On any error it tries once more, because another agent on this machine may have made
+    /// the same change concurrently.
     async fn pass(
         &self,
         kernel: &Kernel,
@@ -130,7 +130,7 @@ impl Keeper {
         let mut refused = Vec::new();
         for change in diff(&planned, &observed) {
             tracing::debug!(%change, "route");
-            // One that is refused stops no other.
+            // A rejected change does not stop the others.
             refused.extend(kernel.change(&change, overlay).await.err());
         }
         Ok(Passed {
@@ -140,10 +140,10 @@ impl Keeper {
     }
 }
 
-/// Removes a cluster's routes and its VXLAN device: no agent of it is left here.
+/// Removes a cluster's routes and VXLAN device. Call it only when no agent of the cluster is left on this machine.
 ///
 /// # Errors
-/// [`KernelError`] of the first thing that stays.
+/// The [`KernelError`] of the first step that fails.
 pub async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), KernelError> {
     let kernel = Kernel::open()?;
     let claim = Claim {
@@ -158,7 +158,7 @@ pub async fn remove(pods: Cidr, overlay: Overlay) -> Result<(), KernelError> {
     Ok(())
 }
 
-/// Waits until the nodes are others than those shown; services change far more often.
+/// Waits until the nodes differ from those in `shown`. Ignores service changes, which are far more frequent.
 async fn another(
     catalog: &mut watch::Receiver<Arc<Catalog>>,
     shown: &Catalog,
@@ -192,14 +192,14 @@ fn tell(told: &watch::Sender<Seen>, passed: Result<Passed, KernelError>) {
         if changed && known.error != seen.error {
             match &seen.error {
                 Some(error) => {
-                    tracing::warn!(error, "routes to other nodes are not right; will retry")
+                    tracing::warn!(error, "cannot apply the routes to other nodes; will retry")
                 }
-                None => tracing::info!("routes to other nodes are right again"),
+                None => tracing::info!("routes to other nodes are in sync again"),
             }
         }
         for (node, why) in &seen.unreachable {
             if known.unreachable.get(node) != Some(why) {
-                tracing::warn!(%node, why, "no way to that node's pods");
+                tracing::warn!(%node, why, "no route to the pods of this node");
             }
         }
         *known = seen;

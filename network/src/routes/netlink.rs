@@ -1,5 +1,4 @@
-//! The kernel's routes, links and neighbours by netlink: looks at what is there, and does one change
-//! after the other. Decides nothing.
+//! Reads and changes the kernel's routes, links and neighbours through netlink. Makes no decisions.
 
 mod read;
 
@@ -21,34 +20,34 @@ use super::plan::{Device, Hop};
 use super::{Claim, Link, Mac, Overlay, PROTOCOL, VXLAN_PORT};
 use crate::catalog::Cidr;
 
-/// What was being tried with the kernel.
+/// The netlink operation that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Opening the connection.
     Open,
-    /// Listing something.
+    /// Listing the named kind of object.
     List(&'static str),
-    /// Making a change.
+    /// Applying a change.
     Do(Change),
 }
 
 impl std::fmt::Display for Step {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Open => f.write_str("connect to the kernel's routes"),
+            Self::Open => f.write_str("open a netlink socket"),
             Self::List(what) => write!(f, "list {what}"),
             Self::Do(change) => change.fmt(f),
         }
     }
 }
 
-/// Why the kernel did not do it.
+/// A failed netlink operation.
 #[derive(Debug, thiserror::Error)]
 #[error("{step}: {message}")]
 pub struct KernelError {
-    /// What was being tried.
+    /// The operation.
     pub step: Step,
-    /// The kernel's words.
+    /// The kernel's error message.
     pub message: String,
 }
 
@@ -63,27 +62,27 @@ impl KernelError {
     }
 }
 
-/// This machine's kernel, in the network namespace of this process.
+/// A netlink connection in this process's network namespace.
 #[derive(Clone, Debug)]
 pub struct Kernel {
     handle: Handle,
 }
 
 impl Kernel {
-    /// Connects. The connection lives in a task of its own, as long as a clone of this is there.
+    /// Connects. A background task drives the connection until all clones are dropped.
     ///
     /// # Errors
-    /// [`KernelError`] if there is no netlink.
+    /// [`KernelError`] if the netlink socket cannot be opened.
     pub fn open() -> Result<Self, KernelError> {
         let (connection, handle, _) = new_connection().map_err(|error| unopened(&error))?;
         tokio::spawn(connection);
         Ok(Self { handle })
     }
 
-    /// A word whenever links, addresses or routes have changed, whoever changed them.
+    /// A stream that yields whenever any process changes a link, address or route.
     ///
     /// # Errors
-    /// [`KernelError`] if there is no netlink.
+    /// [`KernelError`] if the netlink socket cannot be opened.
     pub fn changes() -> Result<impl Stream<Item = ()> + Unpin + Send, KernelError> {
         let groups = [
             MulticastGroup::Link,
@@ -95,7 +94,7 @@ impl Kernel {
         let (connection, handle, messages) =
             new_multicast_connection(&groups).map_err(|error| unopened(&error))?;
         tokio::spawn(connection);
-        // The connection ends with its last handle.
+        // Move the handle into the stream: the connection closes when its last handle is dropped.
         Ok(messages.map(move |_| {
             let _open = &handle;
         }))
@@ -104,17 +103,16 @@ impl Kernel {
     /// All links with their addresses.
     ///
     /// # Errors
-    /// [`KernelError`] if the kernel would not say.
+    /// [`KernelError`] if the netlink request fails.
     pub async fn links(&self) -> Result<Vec<Link>, KernelError> {
         let (links, addresses) = self.dump_links().await?;
         Ok(read::links(&links, &addresses))
     }
 
-    /// Every range of IPv4 addresses that this machine has on a link or a route to; the route to
-    /// everywhere does not count.
+    /// All IPv4 ranges in this machine's interface addresses and routes, except the default route.
     ///
     /// # Errors
-    /// [`KernelError`] if the kernel would not say.
+    /// [`KernelError`] if a netlink request fails.
     pub async fn ranges(&self) -> Result<Vec<Cidr>, KernelError> {
         let links = self.links().await?;
         let links = links.into_iter().flat_map(|link| link.addresses);
@@ -132,10 +130,10 @@ impl Kernel {
         Ok(ranges)
     }
 
-    /// What of ours is there: the routes that are claimed, and the cluster's device.
+    /// Reads the routes that `claim` selects, and the cluster's VXLAN device with its entries.
     ///
     /// # Errors
-    /// [`KernelError`] if the kernel would not say.
+    /// [`KernelError`] if a netlink request fails.
     pub async fn observe(&self, claim: &Claim) -> Result<Observed, KernelError> {
         let device = claim.overlay.device();
         let (links, addresses) = self.dump_links().await?;
@@ -184,7 +182,7 @@ impl Kernel {
         Ok((links, addresses))
     }
 
-    /// Makes a change. What is gone already counts as taken away.
+    /// Applies a change. Removing something that does not exist succeeds.
     ///
     /// # Errors
     /// [`KernelError`] with the kernel's reason.
@@ -202,7 +200,7 @@ impl Kernel {
             }
             Change::AddRoute(range, hop) => {
                 let mut route = self.route(*range, hop, device).await?;
-                // Not when it is taken away: older agents' routes have no mark.
+                // Set the mark only when adding. A delete request must also match the unmarked routes of older agents.
                 route.attributes.push(RouteAttribute::Realm(mark(overlay)));
                 self.handle.route().add(route).execute().await
             }
@@ -243,7 +241,7 @@ impl Kernel {
             IpAddr::V6(local) => link.local6(local),
         };
         self.handle.link().add(link.up().build()).execute().await?;
-        // The next look says so if it is gone again.
+        // If the device has disappeared again, the next pass recreates it.
         let Ok(Some(index)) = self.index(&device.name).await else {
             return Ok(());
         };
@@ -252,7 +250,7 @@ impl Kernel {
         addresses.add(index, device.address, bits).execute().await
     }
 
-    /// A route in the kernel's words.
+    /// Builds the netlink message for a route.
     async fn route(
         &self,
         range: Cidr,
@@ -274,7 +272,7 @@ impl Kernel {
         })?;
         Ok(match hop {
             Hop::Direct { .. } => words.build(),
-            // The neighbour's address is in no range of the device.
+            // `onlink` is needed because the gateway is not in any subnet of the device.
             Hop::Tunnel { .. } => words.onlink().build(),
         })
     }
@@ -292,11 +290,11 @@ impl Kernel {
         Ok(gone_is_fine(deleted))
     }
 
-    /// The number of a device that must be there.
+    /// The interface index of a device. Fails if the device does not exist.
     async fn known(&self, device: &str) -> Result<u32, KernelError> {
         self.index(device).await?.ok_or_else(|| KernelError {
             step: Step::List("the VXLAN device"),
-            message: format!("{device} is gone"),
+            message: format!("{device} does not exist"),
         })
     }
 
@@ -310,8 +308,8 @@ impl Kernel {
     }
 }
 
-/// Tells the routes of several clusters on one machine apart. The kernel keeps it with a route, and
-/// only shows it.
+/// The route realm that distinguishes the clusters on one machine. The kernel stores and reports it, but it does not
+/// affect routing.
 pub(super) fn mark(overlay: Overlay) -> RouteRealm {
     let [_, high, middle, low] = overlay.vni.to_be_bytes();
     RouteRealm {
@@ -342,7 +340,7 @@ fn family(address: IpAddr) -> AddressFamily {
     }
 }
 
-/// An entry of the neighbour table or of the device's forwarding, as it is taken away.
+/// The netlink message that identifies a neighbour or FDB entry for deletion.
 fn entry(family: AddressFamily, address: IpAddr, Mac(mac): Mac) -> NeighbourMessage {
     let mut entry = NeighbourMessage::default();
     entry.header.family = family;
@@ -368,7 +366,7 @@ fn gone_is_fine(done: Result<(), rtnetlink::Error>) -> Result<(), rtnetlink::Err
     }
 }
 
-/// Whether the kernel says that there is no such thing: ENODEV, ENOENT, or ESRCH for a route.
+/// Whether the error means "not found": ENODEV, ENOENT, or ESRCH for a route.
 fn is_gone(error: &rtnetlink::Error) -> bool {
     let rtnetlink::Error::NetlinkError(error) = error else {
         return false;

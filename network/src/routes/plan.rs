@@ -1,4 +1,4 @@
-//! Which routes there should be. Pure.
+//! Computes the desired routes to other nodes' pods. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,57 +8,57 @@ use std::sync::Arc;
 use super::{Link, Mac, Mode, Overlay, link_of, overhead};
 use crate::catalog::{Catalog, Cidr, Node};
 
-/// The annotation that says how a node takes packets for its pods, without the common prefix.
+/// The annotation with a node's network [`Mode`], without the common prefix.
 pub const MODE: &str = "mode";
 
-/// The annotation with the Ethernet address of a node's VXLAN device, without the common prefix.
+/// The annotation with the MAC address of a node's VXLAN device, without the common prefix.
 pub const VTEP: &str = "vtep";
 
-/// This node, as routes are seen from it.
+/// The routing configuration of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Me {
-    /// Its name.
+    /// The node's name.
     pub name: Arc<str>,
-    /// Its address.
+    /// The node's address.
     pub address: IpAddr,
-    /// How it was told to reach others.
+    /// The node's network mode.
     pub mode: Mode,
     /// The cluster's VXLAN network.
     pub overlay: Overlay,
-    /// The addresses of all pods of the cluster. No route leads anywhere else.
+    /// The cluster's pod CIDR. No route is created outside it.
     pub pods: Cidr,
-    /// The addresses of services. No machine has one of them.
+    /// The service CIDR. No node may have an address in it.
     pub services: Cidr,
 }
 
-/// What the kernel should have.
+/// The desired routing state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// The way to each range of another node.
+    /// The next hop for each other node's pod CIDR.
     pub routes: BTreeMap<Cidr, Hop>,
     /// The VXLAN device, if any route needs it.
     pub device: Option<Device>,
-    /// At the device: who is at which address on it.
+    /// The device's neighbour (ARP) entries.
     pub neighbours: BTreeSet<(IpAddr, Mac)>,
-    /// At the device: behind which machine somebody is.
+    /// The device's forwarding database (FDB): the node address for each MAC address.
     pub forwarding: BTreeSet<(Mac, IpAddr)>,
-    /// Nodes that can't be reached, and why.
+    /// Nodes that cannot be reached, each with the reason.
     pub unreachable: BTreeMap<Arc<str>, String>,
 }
 
-/// The next step towards a range.
+/// The next hop of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hop {
-    /// A router on a link.
+    /// The other node, on a shared link.
     Direct {
-        /// The link.
+        /// The interface index.
         link: u32,
-        /// The router's address: the other node's own.
+        /// The other node's address.
         gateway: IpAddr,
     },
     /// A neighbour on the VXLAN device.
     Tunnel {
-        /// Its address there.
+        /// The other node's address on the VXLAN network.
         gateway: IpAddr,
     },
 }
@@ -67,7 +67,7 @@ impl fmt::Display for Hop {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Direct { link, gateway } => write!(f, "via {gateway} on link {link}"),
-            Self::Tunnel { gateway } => write!(f, "via {gateway} by VXLAN"),
+            Self::Tunnel { gateway } => write!(f, "via {gateway} over VXLAN"),
         }
     }
 }
@@ -75,29 +75,28 @@ impl fmt::Display for Hop {
 /// A VXLAN device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Device {
-    /// Its name.
+    /// The interface name.
     pub name: String,
-    /// The network's number.
+    /// The VXLAN network identifier.
     pub vni: u32,
-    /// The machine's address, from which packets are sent.
+    /// The source address of encapsulated packets: the node's address.
     pub local: IpAddr,
-    /// Its Ethernet address.
+    /// The device's MAC address.
     pub mac: Mac,
-    /// What it carries, in bytes.
+    /// The device's MTU in bytes.
     pub mtu: u32,
-    /// The address from which the machine itself speaks through it. It lies in a range of this
-    /// machine's, so answers come back the same way.
+    /// The device's own address, used as the source of the host's traffic. It is in this machine's pod CIDR, so replies
+    /// return through the tunnel.
     pub address: IpAddr,
 }
 
-/// Decides the way to every other node's pods.
+/// Computes the route to every other node's pods.
 ///
-/// Both ends must choose the same way: a packet that comes by another way than the answer would
-/// go is dropped by a careful kernel. So what the other node says of itself counts as much as what
-/// this one was told.
+/// Both nodes must choose the same path, because reverse path filtering drops asymmetric traffic. The other node's mode
+/// therefore counts as much as this node's.
 ///
-/// The servers check what a node says of itself. It is checked here again: one wrong route leads the
-/// packets of pods, or of this machine, to somebody else.
+/// The servers validate each node's address and pod CIDR. They are checked again here, because one wrong route would
+/// divert the traffic of pods or of this machine.
 #[must_use]
 pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
     let mut plan = Plan::default();
@@ -106,7 +105,7 @@ pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
         let (Some(address), Some(range)) = (node.address, node.pod_cidr) else {
             continue;
         };
-        // Nodes on this very machine are reached by their bridges.
+        // Nodes on this machine are reached through their bridges.
         if node.name == me.name || link_of(links, address).is_some() || address == me.address {
             continue;
         }
@@ -119,13 +118,13 @@ pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
                 let gateway = address;
                 plan.routes.insert(range, Hop::Direct { link, gateway });
             }
-            // Of two IPv6 addresses that give the same Ethernet address, one is served.
+            // Two IPv6 addresses can fold to the same MAC address. Only the first node gets a route.
             Ok(Way::Tunnel { mac }) if is_anothers(&plan, mac, address) => {
-                let why = format!("another node has the Ethernet address {mac}");
+                let why = format!("another node has the MAC address {mac}");
                 plan.unreachable.insert(Arc::clone(&node.name), why);
             }
             Ok(Way::Tunnel { mac }) => {
-                // The first address of the range: no pod ever has it.
+                // Use the range's network address, which no pod ever has.
                 let gateway = range.address;
                 plan.routes.insert(range, Hop::Tunnel { gateway });
                 plan.neighbours.insert((gateway, mac));
@@ -142,12 +141,11 @@ pub fn plan(catalog: &Catalog, me: &Me, links: &[Link]) -> Plan {
     plan
 }
 
-/// The ranges of the cluster that overlap with another node's: whose the addresses are cannot be told
-/// from here.
+/// The pod CIDRs that overlap another node's. Their owner is ambiguous, so they get no route.
 fn contested(catalog: &Catalog, me: &Me) -> BTreeSet<Cidr> {
     let ranges = catalog.nodes().filter_map(|node| node.pod_cidr);
     let mut ranges: Vec<Cidr> = ranges.filter(|range| me.pods.covers(range)).collect();
-    // A range comes before all that lie in it.
+    // After sorting, a range precedes all ranges that it contains.
     ranges.sort_unstable();
     let mut contested = BTreeSet::new();
     let mut outer: Option<Cidr> = None;
@@ -160,16 +158,18 @@ fn contested(catalog: &Catalog, me: &Me) -> BTreeSet<Cidr> {
     contested
 }
 
-/// Why no packet may be sent where a node says that its pods are.
+/// Validates a node's address and pod CIDR. Returns the reason if no route may be created.
 fn doubt(address: IpAddr, range: Cidr, contested: &BTreeSet<Cidr>, me: &Me) -> Option<String> {
     let Me { pods, services, .. } = me;
     if !pods.covers(&range) {
         return Some(format!(
-            "its range {range} is not one of the cluster's, {pods}"
+            "its pod CIDR {range} is outside the cluster's pod CIDR {pods}"
         ));
     }
     if contested.contains(&range) {
-        return Some(format!("its range {range} overlaps with another node's"));
+        return Some(format!(
+            "its pod CIDR {range} overlaps that of another node"
+        ));
     }
     let is_broadcast = matches!(address, IpAddr::V4(v4) if v4.is_broadcast());
     let is_nobodys = address.is_unspecified()
@@ -178,10 +178,10 @@ fn doubt(address: IpAddr, range: Cidr, contested: &BTreeSet<Cidr>, me: &Me) -> O
         || is_broadcast
         || pods.contains(address)
         || services.contains(address);
-    is_nobodys.then(|| format!("{address} cannot be the address of a machine"))
+    is_nobodys.then(|| format!("{address} is not a valid node address"))
 }
 
-/// Whether the Ethernet address leads to another machine already.
+/// Whether `mac` is already forwarded to a different node address.
 fn is_anothers(plan: &Plan, mac: Mac, address: IpAddr) -> bool {
     let first = (mac, IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let known = plan.forwarding.range(first..);
@@ -208,16 +208,20 @@ fn way(node: &Node, address: IpAddr, me: &Me, links: &[Link]) -> Result<Way, Str
     };
     if let Some(refusing) = refusing {
         return Err(match shared {
-            Some(_) => format!("{refusing} takes direct routes only, the other end VXLAN only"),
-            None => format!("{address} is on no link of this node, and {refusing} does no VXLAN"),
+            Some(_) => {
+                format!("{refusing} uses only direct routes, but the other node uses only VXLAN")
+            }
+            None => format!(
+                "{address} is not on a link shared with this node, and {refusing} does not use VXLAN"
+            ),
         });
     }
     let mac = annotation(node, VTEP).and_then(|text| text.parse().ok());
-    let mac = mac.ok_or("it has not yet said how it is reached by VXLAN")?;
-    // With another node's Ethernet address it would get that node's packets.
+    let mac = mac.ok_or("it has not published the MAC address of its VXLAN device yet")?;
+    // A node that claimed another node's MAC address would receive that node's packets.
     if mac != Mac::of(address) {
         return Err(format!(
-            "{mac} is not the Ethernet address that belongs to {address}"
+            "{mac} is not the expected MAC address for {address}"
         ));
     }
     Ok(Way::Tunnel { mac })
@@ -234,7 +238,7 @@ fn shared_link(address: IpAddr, me: &Me, links: &[Link]) -> Option<u32> {
 }
 
 fn device(catalog: &Catalog, me: &Me, links: &[Link]) -> Option<Device> {
-    // Agents that share this machine must agree: the first of their ranges it is.
+    // Agents that share this machine must agree, so all use the pod CIDR of the first node by name.
     let mut here = catalog.nodes().filter(|node| {
         node.pod_cidr.is_some() && (node.address == Some(me.address) || node.name == me.name)
     });

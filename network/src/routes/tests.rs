@@ -202,32 +202,32 @@ fn nobody_is_sent_packets_that_belong_to_others() {
         (
             "half of the Internet",
             "x 10.0.0.9 0.0.0.0/1 auto",
-            "its range 0.0.0.0/1 is not one of the cluster's",
+            "its pod CIDR 0.0.0.0/1 is outside the cluster's pod CIDR",
         ),
         (
             "somebody's machine",
             "x 10.0.0.9 100.66.77.7/32 auto",
-            "is not one of the cluster's",
+            "is outside the cluster's pod CIDR",
         ),
         (
             "more than the cluster",
             "x 10.0.0.9 10.42.0.0/15 auto",
-            "is not one of the cluster's",
+            "is outside the cluster's pod CIDR",
         ),
         (
             "a service",
             "x 10.43.0.1 10.42.9.0/24 auto",
-            "10.43.0.1 cannot be the address of a machine",
+            "10.43.0.1 is not a valid node address",
         ),
         (
             "a pod",
             "x 10.42.1.7 10.42.9.0/24 auto",
-            "cannot be the address of a machine",
+            "is not a valid node address",
         ),
         (
             "everybody",
             "x 224.0.0.1 10.42.9.0/24 auto",
-            "cannot be the address of a machine",
+            "is not a valid node address",
         ),
     ];
     for (case, other, expected) in cases {

@@ -1,23 +1,23 @@
-//! The sets and chains that are always in the table, whatever services and policies there are. Pure.
+//! The fixed sets and chains of the table, which do not depend on services or policies. Pure.
 
 use super::NodeView;
 use super::text::{
     EGRESS, HAIRPIN, INGRESS, NODE_PORTS, REFUSAL, SERVICES, STAMP, UNSERVED, UNSERVED_NODE_PORTS,
 };
 
-/// The bit of a packet's mark that asks for masquerade when it leaves. None of Kubernetes' (0x4000,
-/// 0x8000), since its kube-proxy may have run here before.
+/// The packet mark bit that requests masquerading in `postrouting`. It differs from Kubernetes' bits (0x4000, 0x8000),
+/// because kube-proxy may have run on this host.
 const MARK: u32 = 0x0010_0000;
 
-/// Where a node tells its pods the cluster's names, at its address on their bridge.
+/// The port of the node's DNS server, which listens on the bridge's address.
 const DNS_PORT: u16 = 53;
 
-/// `meta mark set …`: asks for masquerade.
+/// The nft statement that marks a packet for masquerading.
 pub(super) fn mark() -> String {
     format!("meta mark set meta mark | {MARK:#010x}")
 }
 
-/// The sets and chains that are always there.
+/// Appends the fixed sets and chains to `text`.
 pub(super) fn write(text: &mut String, table: &str, node: &NodeView) {
     let address = "type ipv4_addr . inet_proto . inet_service : verdict;";
     let port = "type inet_proto . inet_service : verdict;";
@@ -54,7 +54,7 @@ pub(super) fn write(text: &mut String, table: &str, node: &NodeView) {
     }
 }
 
-/// A chain: its name, where it is hooked in, its rules.
+/// A chain: its name, its hook if it is a base chain, and its rules.
 type Chain = (&'static str, Option<&'static str>, Vec<String>);
 
 fn chains(node: &NodeView) -> Vec<Chain> {
@@ -64,7 +64,7 @@ fn chains(node: &NodeView) -> Vec<Chain> {
     chains
 }
 
-/// From services to endpoints, and the sender's address where that is needed.
+/// The NAT chains: DNAT from services to endpoints, and masquerading.
 fn translation(node: &NodeView) -> Vec<Chain> {
     let (bridge, mine) = (&node.bridge, node.pod_cidr);
     let (cluster, services) = (node.cluster_cidr, node.service_cidr);
@@ -74,9 +74,9 @@ fn translation(node: &NodeView) -> Vec<Chain> {
             "meta mark & {MARK:#010x} == {MARK:#010x} meta mark set meta mark & {:#010x} masquerade",
             !MARK
         ),
-        // A pod that reached itself would answer itself directly.
+        // Hairpin traffic: without masquerading, the pod would reply to itself and bypass reverse NAT.
         format!("ct status dnat ip saddr . ip daddr @{HAIRPIN} masquerade"),
-        // Nobody outside the cluster knows the way to a pod.
+        // Hosts outside the cluster have no route to pod addresses.
         format!("ip saddr {mine} ip daddr != {cluster} oifname != \"{bridge}\" masquerade"),
     ];
     if node.same_bridge_masquerade {
@@ -90,7 +90,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
             "to-services",
             None,
             vec![
-                // Answers to a client that is no pod must come back this way.
+                // Masquerade clients that are not pods, so that replies return through this node.
                 format!("ip daddr {services} ip saddr != {cluster} {mark}"),
                 format!("ip daddr . meta l4proto . th dport vmap @{SERVICES}"),
                 format!("{local_port} vmap @{NODE_PORTS}"),
@@ -100,7 +100,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
             "prerouting",
             Some("nat hook prerouting priority -100"),
             vec![
-                // Pods of other nodes: their own nodes translate what they send to services.
+                // Pods of other nodes get only node ports here. Their own nodes translate service addresses.
                 format!(
                     "iifname != \"{bridge}\" ip saddr {cluster} {local_port} vmap @{NODE_PORTS}"
                 ),
@@ -121,7 +121,7 @@ fn translation(node: &NodeView) -> Vec<Chain> {
     ]
 }
 
-/// After all tables could translate: what nobody translated and nobody serves.
+/// The chains that reject or drop service traffic that no table translated. They run after all NAT chains.
 fn refusing(node: &NodeView) -> Vec<Chain> {
     let (bridge, cluster) = (&node.bridge, node.cluster_cidr);
     let services = node.service_cidr;
@@ -160,10 +160,10 @@ fn refusing(node: &NodeView) -> Vec<Chain> {
     ]
 }
 
-/// Between pods and everything else.
+/// The chains for MSS clamping and network policies.
 fn forwarding(node: &NodeView) -> Vec<Chain> {
     let (bridge, gateway) = (&node.bridge, node.pod_cidr.gateway());
-    // The smallest link on the way may be a tunnel, and messages about it get lost.
+    // Clamp the MSS: the path may include a tunnel, and the ICMP messages for path MTU discovery may be lost.
     let clamp = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu";
     vec![
         (
@@ -188,7 +188,7 @@ fn forwarding(node: &NodeView) -> Vec<Chain> {
             Some("filter hook input priority 0"),
             vec![
                 "ct state established,related accept".to_owned(),
-                // The cluster's names are told by the node itself, which no policy can name.
+                // Always allow DNS. The server runs on the node itself, which a policy cannot select.
                 format!(
                     "ip daddr {gateway} meta l4proto {{ tcp, udp }} th dport {DNS_PORT} accept"
                 ),

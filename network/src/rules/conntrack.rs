@@ -1,8 +1,8 @@
-//! The kernel remembers where it sent a client's packets, and goes on sending them there after the
-//! endpoint is gone. A UDP client that keeps talking would never be led elsewhere, and a TCP client
-//! that asks for a connection with a host that fell silent would ask it again and again, as would
-//! whoever gets its port next. So what is remembered is forgotten when the endpoint goes; of TCP only
-//! what had no answer. (A TCP client that had one notices by itself.)
+//! Deletes stale conntrack entries when an endpoint is removed.
+//!
+//! Conntrack keeps sending a flow to its old endpoint. An active UDP client would never move to another one. Neither
+//! would a TCP client that retransmits its SYN to a dead host, nor the next client with that source port. TCP entries
+//! that have seen a reply are kept, because those clients detect the failure themselves.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -17,18 +17,18 @@ use super::netlink::{
 };
 use crate::catalog::{Catalog, Port, Protocol, Reach, Service, ServiceKey};
 
-/// The subsystem that remembers connections, and its messages.
+/// The conntrack netlink subsystem and its message types.
 const CONNECTIONS: u16 = 1 << 8;
 const ENTRY: u16 = CONNECTIONS;
 const GET: u16 = CONNECTIONS | 1;
 const DELETE: u16 = CONNECTIONS | 2;
-/// Attributes of an entry: both directions, how far it is, and what tells it from later ones alike.
+/// Attributes of a conntrack entry (`CTA_*`): its two tuples, its status, and the ID and zone that identify it.
 const ORIGINAL: u16 = 1;
 const REPLY: u16 = 2;
 const STATUS: u16 = 3;
 const ID: u16 = 12;
 const ZONE: u16 = 18;
-/// Attributes of a direction.
+/// Attributes of a tuple.
 const ADDRESSES: u16 = 1;
 const PORTS: u16 = 2;
 const SOURCE: u16 = 1;
@@ -36,14 +36,13 @@ const DESTINATION: u16 = 2;
 const PROTOCOL: u16 = 1;
 const SOURCE_PORT: u16 = 2;
 const DESTINATION_PORT: u16 = 3;
-/// The protocols' numbers.
+/// IP protocol numbers.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
-/// The bit of the status that says that there was an answer.
+/// `IPS_SEEN_REPLY`: the status bit that is set once the flow has seen a reply.
 const ANSWERED: u32 = 1 << 1;
 
-/// A port of a service whose clients may have to be led elsewhere: how it is reached, and who serves
-/// it now.
+/// A service port that may have stale conntrack entries: its addresses and ports, and its current backends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LeftPort {
     protocol: u8,
@@ -53,9 +52,10 @@ pub(super) struct LeftPort {
     backends: BTreeSet<(Ipv4Addr, u16)>,
 }
 
-/// The ports of some services that an endpoint may have left, those that the services had before
-/// included; with those who serve them now. Of TCP only where one is lost: looking through all that
-/// is remembered takes its time, and one that says goodbye answers to the end.
+/// The old and new ports of `services` that may have stale entries, with their current backends.
+///
+/// A TCP port is included only if it lost an endpoint abruptly. Scanning conntrack is slow, and an endpoint that
+/// terminates gracefully keeps responding.
 pub(super) fn left_ports<'a>(
     before: Option<&Catalog>,
     now: &Catalog,
@@ -78,7 +78,7 @@ pub(super) fn left_ports<'a>(
     found
 }
 
-/// Whether somebody who served a port does so no more, and has not said that it would leave.
+/// Whether the port lost a backend that is not marked as terminating.
 fn loses(before: &Catalog, now: &Catalog, key: &ServiceKey, port: &Port) -> bool {
     let served = before.backends(key, port);
     let serves = now.backends(key, port);
@@ -99,7 +99,7 @@ fn left_port(now: &Catalog, service: &Service, port: &Port) -> Option<LeftPort> 
         IpAddr::V4(address) => Some(*address),
         IpAddr::V6(_) => None,
     };
-    // A service that is gone still has slices for a moment.
+    // The slices of a deleted service linger briefly and must be ignored.
     let backends = match now.service(&service.key) {
         Some(_) => now.backends(&service.key, port),
         None => Vec::new(),
@@ -124,7 +124,7 @@ fn left_port(now: &Catalog, service: &Service, port: &Port) -> Option<LeftPort> 
     })
 }
 
-/// Ports whose clients have yet to be led elsewhere: what the kernel would not do is tried again.
+/// Ports whose stale entries are not deleted yet. They stay here until the deletion succeeds.
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     ports: Vec<LeftPort>,
@@ -132,8 +132,8 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Adds ports. What is known of one now replaces what was known of it before: clients must not
-    /// be led away from those who have come to serve it meanwhile.
+    /// Adds ports, replacing older records of the same ports. An old backend list would make the flows of new backends
+    /// look stale.
     pub(super) fn add(&mut self, ports: Vec<LeftPort>) {
         let identity = |one: &LeftPort| {
             let ways = (one.addresses.clone(), one.port, one.node_port);
@@ -144,12 +144,11 @@ impl Pending {
         self.ports.extend(ports);
     }
 
-    /// Whether nothing is left to do.
     pub(super) fn is_empty(&self) -> bool {
         self.ports.is_empty()
     }
 
-    /// Has the kernel forget what is stale of them; they stay if it does not.
+    /// Deletes the stale entries of all pending ports. On failure the ports stay pending.
     pub(super) async fn forget(&mut self, node: &NodeView) {
         if !self.ports.is_empty() {
             let forgotten = forget(node, &self.ports).await;
@@ -163,21 +162,21 @@ impl Pending {
             Ok(count) => {
                 self.ports.clear();
                 if count > 0 {
-                    tracing::debug!(count, "led clients away from endpoints that left");
+                    tracing::debug!(count, "deleted conntrack entries of removed endpoints");
                 }
             }
             Err(error) if failed_before => {
-                tracing::debug!(%error, "still cannot lead clients away");
+                tracing::debug!(%error, "still cannot delete stale conntrack entries");
             }
             Err(error) => tracing::warn!(
                 %error,
-                "cannot lead clients away from endpoints that left; will retry"
+                "cannot delete conntrack entries of removed endpoints; will retry"
             ),
         }
     }
 }
 
-/// One direction of a connection.
+/// A conntrack tuple: one direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Direction {
     pub(super) protocol: u8,
@@ -185,8 +184,8 @@ pub(super) struct Direction {
     pub(super) destination: (Ipv4Addr, u16),
 }
 
-/// Whether what is remembered leads to somebody who doesn't serve the port any more, or past all of
-/// them because there was none.
+/// Whether an entry points to an address that is not a backend of the port. This includes entries created without DNAT
+/// while the port had no backends.
 pub(super) fn is_stale(
     node: &NodeView,
     ports: &[LeftPort],
@@ -207,7 +206,7 @@ pub(super) fn is_stale(
     })
 }
 
-/// Has the kernel forget what is stale, and says how much that was.
+/// Deletes the stale entries and returns their number.
 async fn forget(node: &NodeView, ports: &[LeftPort]) -> io::Result<usize> {
     let mut socket = Socket::open(Some(NETFILTER), 0)?;
     socket.send(&message(GET, REQUEST | ALL, &FILTERING))?;
@@ -234,7 +233,7 @@ async fn forget(node: &NodeView, ports: &[LeftPort]) -> io::Result<usize> {
     Ok(stale.len())
 }
 
-/// The request to forget an entry, if that is stale.
+/// The request that deletes an entry, if the entry is stale.
 fn deletion(node: &NodeView, ports: &[LeftPort], body: &[u8]) -> Option<Vec<u8>> {
     let all = body.get(FILTERING.len()..)?;
     let original = attribute(all, ORIGINAL)?;
@@ -254,13 +253,13 @@ fn deletion(node: &NodeView, ports: &[LeftPort], body: &[u8]) -> Option<Vec<u8>>
     Some(request)
 }
 
-/// Whether there was an answer; if that is not known, as if there was.
+/// Whether the flow has seen a reply. Assumes so if the status is missing.
 fn is_answered(all: &[u8]) -> bool {
     let status = attribute(all, STATUS).and_then(|bytes| bytes.try_into().ok());
     status.is_none_or(|bytes| u32::from_be_bytes(bytes) & ANSWERED != 0)
 }
 
-/// A direction of a connection by TCP or UDP; nothing for other protocols.
+/// Parses a TCP or UDP tuple. Returns `None` for other protocols.
 fn direction(bytes: &[u8]) -> Option<Direction> {
     let addresses = attribute(bytes, ADDRESSES)?;
     let ports = attribute(bytes, PORTS)?;

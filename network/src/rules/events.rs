@@ -1,5 +1,5 @@
-//! Notices when somebody else changed or removed our table. The kernel tells of every change; ours
-//! carry a stamp that only grows, so everything else that touches the table is somebody else's.
+//! Detects when another program changes or removes the agent's nftables table. Each of the agent's own transactions
+//! carries an increasing stamp, so a transaction without a new stamp is external.
 
 use std::io;
 use std::time::Duration;
@@ -11,35 +11,34 @@ use tokio::time::sleep;
 use super::netlink::{self, FILTERING, IPV4, Message, Socket, attribute, messages};
 use super::text::STAMP;
 
-/// The group that hears of changes of nftables.
+/// The netlink multicast group for nftables changes, as a bit mask.
 const CHANGES: u32 = 1 << 6;
-/// The subsystem of nftables, and those of its messages that are of interest.
+/// The nftables netlink subsystem, and the message types that matter here.
 const NFTABLES: u16 = 10;
 const NEW_ELEMENT: u16 = 12;
 const END_OF_CHANGE: u16 = 15;
-/// In every message about something in a table, the table's name.
+/// The attribute with the table name, present in every message about a table's content.
 const TABLE: u16 = 1;
-/// In messages about elements: the set, the elements; and down to an element's key.
+/// Attributes of set element messages, from the set name down to an element's key.
 const SET: u16 = 2;
 const ELEMENTS: u16 = 3;
 const ELEMENT: u16 = 1;
 const KEY: u16 = 1;
 const VALUE: u16 = 1;
 
-/// How long until listening is tried again after it failed.
+/// Delay before subscribing again after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Which change of which keeper: the number grows with every change.
+/// Identifies one of the agent's own transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
-    /// The keeper: unlike those before it.
+    /// Distinguishes this run of the agent from earlier ones.
     pub(super) epoch: u32,
-    /// The change.
+    /// Increases with every transaction.
     pub(super) number: u32,
 }
 
-/// Counts changes of a table that carry no new stamp of this epoch. When messages were lost, that
-/// counts as one too. Runs for as long as it is polled.
+/// Counts external changes to `table` in `others` until the future is dropped. Lost notifications count as one change.
 pub(super) async fn watch(table: String, epoch: u32, others: watch::Sender<u64>) {
     let mut reader = Reader::new(table, epoch);
     let mut failing = false;
@@ -49,14 +48,14 @@ pub(super) async fn watch(table: String, epoch: u32, others: watch::Sender<u64>)
             Err(error) => error,
         };
         if !std::mem::replace(&mut failing, true) {
-            tracing::warn!(%error, "cannot hear of changes of the packet rules; will retry");
+            tracing::warn!(%error, "cannot subscribe to nftables changes; will retry");
         }
         sleep(RETRY).await;
         others.send_modify(|count| *count += 1);
     }
 }
 
-/// Ends without an error when nobody wants to know any more.
+/// Processes notifications. Returns `Ok` once `others` has no receivers.
 async fn listen(
     reader: &mut Reader,
     others: &watch::Sender<u64>,
@@ -79,17 +78,17 @@ async fn listen(
     }
 }
 
-/// The kernel's word for messages that it could not keep for us.
+/// The errno that reports lost notifications after a buffer overrun.
 fn lost() -> i32 {
     rustix::io::Errno::NOBUFS.raw_os_error()
 }
 
-/// Puts messages together to changes.
+/// Groups netlink messages into transactions.
 pub(super) struct Reader {
     table: String,
-    /// Our newest stamp that was seen.
+    /// The agent's newest stamp seen so far.
     last: Stamp,
-    /// What the change so far did to the table.
+    /// Whether the current transaction has changed the table.
     touched: bool,
     stamp: Option<Stamp>,
 }
@@ -104,7 +103,7 @@ impl Reader {
         }
     }
 
-    /// How many changes of the table by others ended in these messages.
+    /// Processes messages, and returns how many external changes to the table they complete.
     pub(super) fn read(&mut self, bytes: &[u8]) -> u64 {
         let mut others = 0;
         for message in messages(bytes).filter(|message| message.kind >> 8 == NFTABLES) {
@@ -117,7 +116,7 @@ impl Reader {
         others
     }
 
-    /// Whether the change that ends here was somebody else's change of the table.
+    /// Ends the current transaction. Returns whether it was an external change to the table.
     fn end(&mut self) -> bool {
         let stamp = self.stamp.take();
         if !std::mem::take(&mut self.touched) {
@@ -128,7 +127,7 @@ impl Reader {
                 self.last = stamp;
                 false
             }
-            // An old stamp comes back when somebody loads a saved copy of the rules.
+            // An old stamp means that a saved copy of the ruleset was restored.
             Some(_) | None => true,
         }
     }
@@ -145,7 +144,7 @@ impl Reader {
     }
 }
 
-/// The stamp, if a message about new elements is about that.
+/// Extracts the stamp, if the message adds an element to the stamp set.
 fn stamp(message: Message<'_>) -> Option<Stamp> {
     let all = message.attributes(FILTERING.len());
     if text(attribute(all, SET)?) != STAMP.as_bytes() {
@@ -159,7 +158,7 @@ fn stamp(message: Message<'_>) -> Option<Stamp> {
     })
 }
 
-/// Texts end with a zero.
+/// Strips the NUL terminator of a netlink string.
 fn text(value: &[u8]) -> &[u8] {
     value.strip_suffix(&[0]).unwrap_or(value)
 }

@@ -1,6 +1,5 @@
-//! Keeps the kernel's table like the one that follows from the catalog and the policies: applies
-//! changes as they come, several together when they come fast, and puts the table back when
-//! somebody else changed it. Ending it changes nothing: the rules go on serving.
+//! Keeps the kernel's nftables table in sync with the catalog and the network policies. Batches rapid updates, and
+//! restores the table if another program changes it. The rules stay in place when the agent stops.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -16,36 +15,34 @@ use super::events::{self, Stamp};
 use super::{Failed, NodeView, Policies, Table, diff, nft, ports, text};
 use crate::catalog::Catalog;
 
-/// How long until a change that the kernel did not take is tried again.
+/// Delay before retrying a failed update.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// The table is put back at most this often: somebody who removes it again and again must not keep
-/// the machine busy.
+/// Minimum time between restores, so that a program that keeps removing the table cannot cause a busy loop.
 const RESTORE_EVERY: Duration = Duration::from_secs(1);
 
-/// What is wrong where policies can't be kept in full.
-const BYPASSED: &str = "network policies do not see packets between two pods of this node: load the \
-                        kernel module br_netfilter";
+/// The status message for when policies cannot be fully enforced.
+const BYPASSED: &str = "network policies do not apply to traffic between pods on this node: run `modprobe br_netfilter`";
 
-/// Keeps a node's packet rules.
+/// Keeps a node's nftables rules in sync.
 pub struct Keeper {
-    /// Whose rules.
+    /// The node that the rules are for.
     pub node: NodeView,
-    /// What is known of services.
+    /// The services and endpoints.
     pub catalog: watch::Receiver<Arc<Catalog>>,
     /// The network policies.
     pub policies: watch::Receiver<Arc<Policies>>,
-    /// Gets the catalog's revision once the kernel has the rules for it.
+    /// Output: the revision of the catalog whose rules are in the kernel.
     pub applied: watch::Sender<Revision>,
-    /// Gets the policies that the kernel has the rules of.
+    /// Output: the policies whose rules are in the kernel.
     pub enforced: watch::Sender<Option<Arc<Policies>>>,
-    /// Gets why the rules are not as they should be, in words.
+    /// Output: an error message while the rules are out of sync or not fully effective.
     pub state: watch::Sender<Result<(), String>>,
 }
 
 impl Keeper {
-    /// Keeps the rules for as long as it is polled. Does nothing before services and policies are
-    /// known: rules that an earlier agent left go on serving until then.
+    /// Syncs the rules until the future is dropped. Changes nothing until services and policies are loaded, so the
+    /// rules of an earlier agent stay in effect until then.
     pub async fn run(self) {
         let epoch = epoch();
         let (tell, others) = watch::channel(0);
@@ -64,18 +61,18 @@ impl Keeper {
     }
 }
 
-/// Removes a node's table ([`NodeView::table`]), whether or not it is there.
+/// Removes a node's table ([`NodeView::table`]). Succeeds if it does not exist.
 ///
 /// # Errors
-/// Why the kernel did not take that.
+/// [`Failed`] if `nft` fails.
 pub async fn remove(table: &str) -> Result<(), Failed> {
     nft::apply(&text::removal(table)).await
 }
 
-/// The names of all tables that may be ours; none where the program nft is not installed.
+/// The names of all tables of the `ip` family. Empty if `nft` is not installed.
 ///
 /// # Errors
-/// The kernel does not say.
+/// [`Failed`] if `nft` fails.
 pub async fn tables() -> Result<Vec<String>, Failed> {
     let listed = match nft::ask(&["list", "tables", "ip"]).await {
         Err(Failed::Missing) => return Ok(Vec::new()),
@@ -87,7 +84,7 @@ pub async fn tables() -> Result<Vec<String>, Failed> {
     Ok(names.map(|name| name.trim().to_owned()).collect())
 }
 
-/// What the kernel took last.
+/// The table that was applied last, and the inputs from which it was built.
 struct Held {
     table: Table,
     catalog: Arc<Catalog>,
@@ -96,12 +93,12 @@ struct Held {
 
 struct Work {
     keeper: Keeper,
-    /// Nothing, if what the kernel has is not known.
+    /// `None` if the state of the kernel's table is unknown.
     held: Option<Held>,
     stamp: Stamp,
-    /// Ports whose clients are still led to endpoints that left.
+    /// Ports with stale conntrack entries that are not deleted yet.
     pending: Pending,
-    /// Counts what others did to the table.
+    /// Counts changes to the table by other programs.
     others: watch::Receiver<u64>,
 }
 
@@ -112,7 +109,9 @@ impl Work {
             let passed = self.pass().await;
             let retry = passed.is_err() || !self.pending.is_empty();
             if passed.as_ref().is_ok_and(|knows| !knows) {
-                tracing::debug!("not everything is known yet that the packet rules follow from");
+                tracing::debug!(
+                    "waiting for services and policies before applying the nftables rules"
+                );
             } else {
                 self.tell(passed.map(drop));
             }
@@ -125,12 +124,12 @@ impl Work {
         }
     }
 
-    /// Somebody else changed the table: nothing that we know of it counts any more.
+    /// Handles an external change: discards the cached table, so that the next pass replaces the whole table.
     async fn distrust(&mut self, restored: &mut Option<Instant>) {
         if self.held.take().is_none() {
             return;
         }
-        tracing::warn!("somebody changed our packet rules; putting them back");
+        tracing::warn!("another program changed Skiff's nftables rules; restoring them");
         if let Some(last) = *restored {
             sleep_until(last + RESTORE_EVERY).await;
         }
@@ -138,14 +137,14 @@ impl Work {
         self.others.mark_unchanged();
     }
 
-    /// Makes the kernel's table follow from what is known now; tells whether enough is known.
+    /// Applies the current catalog and policies. Returns `false` if they are not loaded yet.
     async fn pass(&mut self) -> Result<bool, Failed> {
         let catalog = self.keeper.catalog.borrow_and_update().clone();
         let policies = self.keeper.policies.borrow_and_update().clone();
         if !catalog.synced || !policies.known {
             return Ok(false);
         }
-        // Until it is certain that the kernel took it, it counts as unknown.
+        // Take `held`, so that the kernel's state counts as unknown if the update fails.
         match self.held.take() {
             Some(held) => {
                 self.change(held, catalog.clone(), policies.clone()).await?;
@@ -215,13 +214,13 @@ impl Work {
         nft::apply(&text).await
     }
 
-    /// Whether there are policies that some packets never meet.
+    /// Whether policies exist and traffic within the bridge bypasses them.
     fn is_bypassed(&self) -> bool {
         let node = &self.keeper.node;
         node.same_bridge_masquerade && !self.keeper.policies.borrow().is_empty()
     }
 
-    /// Tells how it stands; in the log only when that changed.
+    /// Publishes the result of a pass, and logs it if it changed.
     fn tell(&self, passed: Result<(), Failed>) {
         let now = match passed {
             Err(error) => Err(in_words(&error)),
@@ -233,9 +232,9 @@ impl Work {
                 return false;
             }
             match &now {
-                Ok(()) => tracing::info!("the packet rules are in place"),
+                Ok(()) => tracing::info!("the nftables rules are in sync"),
                 Err(error) => {
-                    tracing::error!(%error, "the packet rules are not as they should be")
+                    tracing::error!(%error, "the nftables rules are not fully in effect")
                 }
             }
             *state = now;
@@ -244,7 +243,7 @@ impl Work {
     }
 }
 
-/// An error with what caused it.
+/// Formats an error with its source.
 fn in_words(error: &Failed) -> String {
     match error.source() {
         Some(source) => format!("{error}: {source}"),
@@ -252,7 +251,7 @@ fn in_words(error: &Failed) -> String {
     }
 }
 
-/// A number that no earlier keeper of this machine had, to all likelihood.
+/// A number that almost certainly differs from that of every earlier run on this machine.
 fn epoch() -> u32 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let nanos = now.map(|now| now.subsec_nanos()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The kernel's messages (netlink): a socket, and how to read and write what goes over it. Nothing here believes a length that a message states without looking.
+//! A minimal netlink socket, with message parsing and encoding. Every length in a received message is bounds-checked.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -8,43 +8,41 @@ use rustix::net::netlink::SocketAddrNetlink;
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
 use tokio::io::unix::AsyncFd;
 
-/// What the kernel may keep for us while we are busy: a change of ten thousand endpoints is some
-/// megabytes of messages.
+/// Size of the socket's kernel buffer. A change of 10,000 endpoints produces several megabytes of notifications.
 const KEPT_BYTES: usize = 16 << 20;
 
-/// The largest answer: the kernel sends dumps in pieces of at most 32 KB, and single messages about
-/// changes may be somewhat larger.
+/// Size of the read buffer. Dumps arrive in chunks of at most 32 KB, but a single notification can be larger.
 const RECEIVED_BYTES_MAX: usize = 256 << 10;
 
-/// What a message's header takes.
+/// Size of the netlink message header.
 const HEADER: usize = 16;
-/// Lengths are rounded up to this.
+/// Alignment of messages and attributes.
 const ALIGN: usize = 4;
-/// Messages of netlink itself: an answer, and the end of a list.
+/// Generic message types: `NLMSG_ERROR` (also used as acknowledgement) and `NLMSG_DONE`.
 pub(super) const ANSWER: u16 = 2;
 pub(super) const DONE: u16 = 3;
-/// Flags: a request; for all there is; that is to be answered.
+/// Message flags: `NLM_F_REQUEST`, `NLM_F_DUMP` and `NLM_F_ACK`.
 pub(super) const REQUEST: u16 = 1;
 pub(super) const ALL: u16 = 0x300;
 pub(super) const ACKNOWLEDGE: u16 = 4;
-/// The type's bits of an attribute; the others are flags.
+/// Mask for an attribute's type. The other bits are flags.
 const ATTRIBUTE_TYPE: u16 = 0x3fff;
-/// Says that an attribute is made of attributes.
+/// `NLA_F_NESTED`: the attribute contains attributes.
 const NESTED: u16 = 0x8000;
 
-/// `AF_INET`, and the same number in packet filtering.
+/// `AF_INET`, which equals `NFPROTO_IPV4`.
 pub(super) const IPV4: u8 = 2;
-/// What bodies about packet filtering begin with: the family, a version, and nothing.
+/// The `nfgenmsg` header that starts every netfilter message body: family, version and resource ID.
 pub(super) const FILTERING: [u8; 4] = [IPV4, 0, 0, 0];
 
-/// A socket for the kernel's messages.
+/// A non-blocking netlink socket.
 pub(super) struct Socket {
     fd: AsyncFd<OwnedFd>,
     buffer: Vec<u8>,
 }
 
 impl Socket {
-    /// Opens one for messages of a kind that hears these groups, a bit for each.
+    /// Opens a socket for `protocol` and subscribes to the multicast groups in the bit mask `groups`.
     pub(super) fn open(protocol: Option<Protocol>, groups: u32) -> io::Result<Self> {
         let fd = rustix::net::socket_with(
             AddressFamily::NETLINK,
@@ -53,12 +51,12 @@ impl Socket {
             protocol,
         )?;
         if let Err(error) = sockopt::set_socket_recv_buffer_size_force(&fd, KEPT_BYTES) {
-            tracing::debug!(%error, "the kernel keeps fewer messages than wanted");
+            tracing::debug!(%error, "cannot enlarge the netlink receive buffer");
         }
         rustix::net::bind(&fd, &SocketAddrNetlink::new(0, groups))?;
         #[expect(
             deprecated,
-            reason = "its successor is unsafe; an OwnedFd keeps what both ask for"
+            reason = "the replacement is unsafe; an OwnedFd meets the requirements of both"
         )]
         let fd = AsyncFd::new(fd)?;
         Ok(Self {
@@ -67,7 +65,7 @@ impl Socket {
         })
     }
 
-    /// The next messages.
+    /// Receives one datagram, which may hold several messages.
     pub(super) async fn receive(&mut self) -> io::Result<&[u8]> {
         let length = loop {
             let mut ready = self.fd.readable().await?;
@@ -83,35 +81,35 @@ impl Socket {
         Ok(self.buffer.get(..length).unwrap_or_default())
     }
 
-    /// Sends a message. The kernel takes it at once or not at all.
+    /// Sends a message. This never waits: the kernel processes or rejects it immediately.
     pub(super) fn send(&self, message: &[u8]) -> io::Result<()> {
         rustix::net::send(self.fd.get_ref(), message, SendFlags::empty())?;
         Ok(())
     }
 }
 
-/// A message.
+/// A received netlink message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Message<'a> {
-    /// What it is: subsystem and message.
+    /// The message type. For netfilter, the high byte is the subsystem.
     pub(super) kind: u16,
     /// Everything after the header.
     pub(super) body: &'a [u8],
 }
 
 impl<'a> Message<'a> {
-    /// Which family of addresses it is about.
+    /// The address family in the first byte of the body.
     pub(super) fn family(&self) -> Option<u8> {
         self.body.first().copied()
     }
 
-    /// Its attributes, which begin behind so many bytes.
+    /// The attributes, which follow a fixed header of `behind` bytes.
     pub(super) fn attributes(&self, behind: usize) -> &'a [u8] {
         self.body.get(behind..).unwrap_or_default()
     }
 }
 
-/// The messages in what was received.
+/// Splits a datagram into messages.
 pub(super) fn messages(bytes: &[u8]) -> impl Iterator<Item = Message<'_>> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
@@ -140,20 +138,20 @@ pub(super) fn attribute(bytes: &[u8], kind: u16) -> Option<&[u8]> {
     attributes(bytes).find_map(|(of, value)| (of == kind).then_some(value))
 }
 
-/// A message to the kernel.
+/// Encodes a message for the kernel.
 pub(super) fn message(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
     let length = HEADER + body.len();
     let mut message = Vec::with_capacity(length);
     message.extend(u32::try_from(length).unwrap_or(u32::MAX).to_ne_bytes());
     message.extend(kind.to_ne_bytes());
     message.extend(flags.to_ne_bytes());
-    // Sequence and sender: we ask one thing at a time, and the kernel knows who we are.
+    // Leave the sequence number and port ID zero: requests are sent one at a time, and the kernel knows the sender.
     message.extend([0; 8]);
     message.extend(body);
     message
 }
 
-/// Writes an attribute.
+/// Appends an attribute.
 pub(super) fn put(into: &mut Vec<u8>, kind: u16, nested: bool, value: &[u8]) {
     let length = u16::try_from(4 + value.len()).unwrap_or(u16::MAX);
     let kind = if nested { kind | NESTED } else { kind };
@@ -167,13 +165,13 @@ const fn aligned(length: usize) -> usize {
     length.next_multiple_of(ALIGN)
 }
 
-/// A number in the machine's own order.
+/// Reads a native-endian `u32` at offset `at`.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     let bytes = bytes.get(at..at + 4)?;
     Some(u32::from_ne_bytes(bytes.try_into().ok()?))
 }
 
-/// Netlink's answer to a request: zero, or an error's number below zero.
+/// Parses the body of `NLMSG_ERROR`: zero for success, or a negative errno.
 pub(super) fn acknowledged(body: &[u8]) -> io::Result<()> {
     let code = u32_at(body, 0).unwrap_or(0).cast_signed();
     match code {

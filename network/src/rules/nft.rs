@@ -1,4 +1,4 @@
-//! Runs the program `nft`. A text is taken by the kernel as a whole or not at all.
+//! Runs the `nft` program. The kernel applies each script atomically.
 
 use std::io;
 use std::process::{Output, Stdio};
@@ -8,39 +8,39 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-/// Longest time for one change. A thousand services take a third of a second.
+/// Timeout for one `nft` run. A table of 1,000 services takes a third of a second.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Where the program is; the path of a service manager often lacks root's folders.
+/// Locations to try for `nft`. A service's `PATH` often lacks the `sbin` directories.
 const PROGRAMS: [&str; 3] = ["nft", "/usr/sbin/nft", "/sbin/nft"];
 
-/// Most of nft's words that are repeated: it prints three lines for every wrong statement.
+/// Maximum characters of `nft`'s error output to report. It prints three lines per invalid statement.
 const WORDS_MAX: usize = 600;
 
-/// Why the kernel did not take a change.
+/// Why running `nft` failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Failed {
-    /// There is no such program.
+    /// `nft` is not installed.
     #[error("the program nft is not installed (on Debian: apt-get install nftables)")]
     Missing,
-    /// It did not start.
+    /// `nft` could not be started.
     #[error("start nft")]
     Start(#[source] io::Error),
-    /// It could not be talked to.
-    #[error("talk to nft")]
+    /// Writing to `nft` or reading its output failed.
+    #[error("communicate with nft")]
     Talk(#[source] io::Error),
-    /// It took too long.
+    /// `nft` timed out.
     #[error("nft did not finish within {} s", TIME_MAX.as_secs())]
     Slow,
-    /// It, or the kernel, said no.
+    /// `nft` exited with an error. Holds its message.
     #[error("nft: {0}")]
     Refused(String),
 }
 
-/// Asks something; the answer is what nft prints.
+/// Runs `nft` with the given arguments and returns its output.
 ///
 /// # Errors
-/// Why there is no answer.
+/// [`Failed`] if it cannot run, times out or exits with an error.
 pub(super) async fn ask(question: &[&str]) -> Result<String, Failed> {
     let child = start(question)?;
     let output = timeout(TIME_MAX, child.wait_with_output());
@@ -54,10 +54,10 @@ pub(super) async fn ask(question: &[&str]) -> Result<String, Failed> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Has the kernel take a text.
+/// Applies an nft script.
 ///
 /// # Errors
-/// Why it did not. After [`Failed::Slow`] and [`Failed::Talk`] it may have taken it all the same.
+/// [`Failed`] if `nft` fails. After [`Failed::Slow`] and [`Failed::Talk`], the script may still have been applied.
 pub(super) async fn apply(text: &str) -> Result<(), Failed> {
     let mut child = start(&["-f", "-"])?;
     let stdin = child.stdin.take();
@@ -93,7 +93,7 @@ fn start(args: &[&str]) -> Result<Child, Failed> {
     Err(Failed::Missing)
 }
 
-/// What nft said, in one line.
+/// The error output of `nft` on one line, or its exit status if it printed nothing.
 fn words(output: &Output) -> String {
     let text = String::from_utf8_lossy(&output.stderr);
     let line: Vec<&str> = text.split_whitespace().collect();

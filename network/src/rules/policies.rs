@@ -1,5 +1,5 @@
-//! The network policies of the cluster, the pods that they are about, and namespaces' labels: an
-//! immutable view, cheap to clone.
+//! An immutable view of the cluster's network policies, with the pods and namespace labels that they select. Cheap to
+//! clone.
 
 mod follow;
 mod own;
@@ -20,22 +20,22 @@ pub use self::follow::follow_policies;
 pub use self::own::{OwnPod, OwnPods};
 pub(super) use self::pieces::pieces;
 
-/// Everything that the policies' rules follow from.
+/// All inputs of the network policy rules.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policies {
     /// By namespace and name.
     policies: OrdMap<ServiceKey, Arc<Policy>>,
-    /// By namespace and name; none while there is no policy.
+    /// By namespace and name. Empty while no policy exists.
     pods: OrdMap<ServiceKey, Arc<Pod>>,
-    /// Namespaces' labels; none while there is no policy.
+    /// The labels of each namespace. Empty while no policy exists.
     namespaces: OrdMap<Arc<str>, Arc<Labels>>,
-    /// The node's own pods; none while there is no policy.
+    /// This node's pods. Empty while no policy exists.
     own: OwnPods,
-    /// Whether all that there is has been heard of.
+    /// Whether all inputs have been loaded.
     pub(super) known: bool,
 }
 
-/// Nobody is restricted, and that is certain.
+/// A fully loaded view without policies, so all traffic is allowed.
 impl Default for Policies {
     fn default() -> Self {
         Self {
@@ -49,7 +49,7 @@ impl Default for Policies {
 }
 
 impl Policies {
-    /// The policies that restrict pods of these labels.
+    /// The policies that select a pod with this namespace and these labels.
     fn selecting<'a>(
         &'a self,
         namespace: &'a str,
@@ -64,34 +64,34 @@ impl Policies {
     }
 }
 
-/// A policy.
+/// A parsed NetworkPolicy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Policy {
-    /// Which pods of its namespace it restricts.
+    /// Selects the pods in the policy's namespace that it applies to.
     selects: LabelSelector,
-    /// What may come in, if it is about that.
+    /// The ingress rules. `None` if the policy does not restrict ingress.
     ingress: Option<Vec<Rule>>,
-    /// What may go out, if it is about that.
+    /// The egress rules. `None` if the policy does not restrict egress.
     egress: Option<Vec<Rule>>,
 }
 
-/// What may pass: from or to these peers, by these ports.
+/// Allows traffic with these peers on these ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Rule {
-    /// Nothing: anybody.
+    /// `None` allows all peers.
     peers: Option<Vec<Peer>>,
-    /// None: any port and any protocol.
+    /// Empty allows all ports and protocols.
     ports: Vec<Ports>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Peer {
-    /// Pods of the policy's own namespace, or of namespaces with these labels.
+    /// Pods in the selected namespaces, or in the policy's own namespace if `namespaces` is `None`.
     Pods {
         namespaces: Option<LabelSelector>,
         pods: LabelSelector,
     },
-    /// Addresses, but not those.
+    /// An `ipBlock`: a range with exceptions.
     Block { range: Cidr, except: Vec<Cidr> },
 }
 
@@ -100,16 +100,16 @@ enum Peer {
 enum Ports {
     All(Protocol),
     Range(Protocol, u16, u16),
-    /// The port that the receiving pod's containers call so.
+    /// A named container port of the destination pod.
     Named(Protocol, Arc<str>),
 }
 
-/// A pod with an address of its own.
+/// A pod that does not use the host network.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Pod {
     labels: Labels,
     address: Option<Ipv4Addr>,
     node: Option<Arc<str>>,
-    /// The ports that its containers name.
+    /// The pod's named container ports.
     ports: Vec<(Arc<str>, Protocol, u16)>,
 }

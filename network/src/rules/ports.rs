@@ -1,6 +1,5 @@
-//! Lets a pod reach itself through a service. What it sends to the service's address is translated
-//! to its own while it is on the bridge, and a bridge sends nothing back to where it came from,
-//! unless the port is told to ("hairpin"). So every port of the bridge is told.
+//! Enables hairpin mode on every port of the pod bridge, so that a pod can reach itself through a service. After DNAT
+//! the packet must leave by the port it arrived on, which a bridge allows only in hairpin mode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,28 +13,28 @@ use super::netlink::{
     put, u32_at,
 };
 
-/// The group that hears of links.
+/// The netlink multicast group for link changes (`RTMGRP_LINK`).
 const LINKS: u32 = 1;
-/// Messages about links: there is one, it is gone, tell all, change one.
+/// Link message types: `RTM_NEWLINK`, `RTM_DELLINK`, `RTM_GETLINK` and `RTM_SETLINK`.
 const NEW: u16 = 16;
 const GONE: u16 = 17;
 const GET: u16 = 18;
 const SET: u16 = 19;
-/// Attributes of a link, and of a bridge's port.
+/// Attributes of a link (`IFLA_*`) and of a bridge port (`IFLA_BRPORT_MODE`).
 const NAME: u16 = 3;
 const MASTER: u16 = 10;
 const PORT: u16 = 12;
 const HAIRPIN: u16 = 4;
-/// The family of messages about bridges' ports; those about links in general have none.
+/// Address families: `AF_BRIDGE` for bridge port messages, `AF_UNSPEC` for general link messages.
 const BRIDGING: u8 = 7;
 const GENERAL: u8 = 0;
-/// What is before the attributes: the family, the link's number, and more that is not needed.
+/// Size of the `ifinfomsg` header before the attributes. Only its family and interface index are used.
 const LINK: usize = 16;
 
-/// How long until a failure is tried again.
+/// Delay before retrying after a failure.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// Tells the bridge's ports as they come. Runs for as long as it is polled.
+/// Enables hairpin mode on existing and new ports of the bridge until the future is dropped.
 pub(super) async fn keep(bridge: Arc<str>) {
     let mut failing = false;
     loop {
@@ -44,7 +43,7 @@ pub(super) async fn keep(bridge: Arc<str>) {
             Err(error) => error,
         };
         if !std::mem::replace(&mut failing, true) {
-            tracing::warn!(%error, %bridge, "cannot let pods reach themselves; will retry");
+            tracing::warn!(%error, %bridge, "cannot enable hairpin mode on the bridge's ports; will retry");
         }
         sleep(RETRY).await;
     }
@@ -69,7 +68,7 @@ async fn listen(bridge: &str, failing: &mut bool) -> io::Result<()> {
     }
 }
 
-/// A port may be gone before it is told.
+/// Ignores the errors that occur if a port is removed before the request arrives.
 fn absent_is_fine(answer: io::Result<()>) -> io::Result<()> {
     let gone = [rustix::io::Errno::NODEV, rustix::io::Errno::OPNOTSUPP].map(|no| no.raw_os_error());
     match answer {
@@ -78,7 +77,7 @@ fn absent_is_fine(answer: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// The request to send packets back to where they came from.
+/// The netlink request that enables hairpin mode on a port.
 fn hairpin(port: u32) -> Vec<u8> {
     let mut body = vec![BRIDGING, 0, 0, 0];
     body.extend(port.to_ne_bytes());
@@ -89,13 +88,13 @@ fn hairpin(port: u32) -> Vec<u8> {
     message(SET, REQUEST | ACKNOWLEDGE, &body)
 }
 
-/// What is known of links.
+/// Tracks which links are ports of the pod bridge.
 struct Ports {
     name: Vec<u8>,
     bridge: Option<u32>,
-    /// Links that are ports of some bridge: which.
+    /// For each link that is a bridge port, the index of its bridge.
     masters: BTreeMap<u32, u32>,
-    /// Ports that were told.
+    /// Ports for which hairpin mode has been requested.
     told: BTreeSet<u32>,
 }
 
@@ -109,7 +108,7 @@ impl Ports {
         }
     }
 
-    /// Takes in a message; says which ports are to be told.
+    /// Processes a link message and returns the new ports that need hairpin mode.
     fn take(&mut self, message: Message<'_>) -> Vec<u32> {
         let known = matches!(message.kind, NEW | GONE) && message.family() == Some(GENERAL);
         let Some(link) = u32_at(message.body, 4).filter(|_| known) else {

@@ -1,5 +1,5 @@
-//! What one service puts into the table: for each of its ports the addresses that lead to it, and
-//! chains that choose an endpoint. Pure.
+//! Computes the nftables rules of one service: for each port, the map elements for its addresses and the chains that
+//! choose an endpoint. Pure.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -10,11 +10,10 @@ use super::table::Pieces;
 use super::text::{self, HAIRPIN, NODE_PORTS, REFUSAL, SERVICES, UNSERVED, UNSERVED_NODE_PORTS};
 use crate::catalog::{Backend, Catalog, Port, Reach, Service};
 
-/// Clients that an endpoint with affinity remembers; later ones go anywhere until some are
-/// forgotten.
+/// Maximum clients in an endpoint's session affinity set. Further clients get no affinity until entries expire.
 const KEPT_MAX: u32 = 65_536;
 
-/// What a service puts into the table of a node.
+/// The chains, sets and elements that implement a service on a node.
 pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> Pieces {
     let mut pieces = Pieces::default();
     let Reach::ClusterIp(addresses) = &service.reach else {
@@ -22,8 +21,8 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> P
     };
     let words = [&service.key.namespace, &service.key.name];
     if !words.iter().all(|word| text::is_name(word)) {
-        // The servers admit no such name; it must not become words of nftables in any case.
-        tracing::error!(service = %service.key, "a service's name can't be used in rules");
+        // The API rejects such names. Check again, so that a name can never inject nft syntax.
+        tracing::error!(service = %service.key, "skipping service: its name is not valid in nftables rules");
         return pieces;
     }
     for port in &service.ports {
@@ -44,10 +43,10 @@ pub(super) fn pieces(catalog: &Catalog, node: &NodeView, service: &Service) -> P
     pieces
 }
 
-/// An address and port that packets are sent on to.
+/// The address and port of a DNAT target.
 type Target = (Ipv4Addr, u16);
 
-/// The table's family is IPv4; endpoints of another are for another table.
+/// The IPv4 backends. Others are skipped, because the table is IPv4 only.
 fn targets(backends: &[Backend]) -> Vec<Target> {
     let of = |backend: &Backend| Some((v4(backend.address)?, backend.port));
     backends.iter().filter_map(of).collect()
@@ -60,15 +59,15 @@ fn v4(address: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// A port of a service, on a node.
+/// Renders the rules of one service port on one node.
 struct At<'a> {
     node: &'a NodeView,
     service: &'a Service,
     port: &'a Port,
     name: String,
-    /// Its endpoints anywhere.
+    /// The port's endpoints on all nodes.
     all: &'a [Target],
-    /// Its endpoints on this node.
+    /// The port's endpoints on this node.
     local: &'a [Target],
 }
 
@@ -77,7 +76,7 @@ impl At<'_> {
         format!("{kind}/{}", self.name)
     }
 
-    /// `tcp . 80`
+    /// The protocol and port part of a map key, such as `tcp . 80`.
     fn protocol_and(&self, port: u16) -> String {
         format!("{} . {port}", self.port.protocol.word())
     }
@@ -87,7 +86,7 @@ impl At<'_> {
         self.port.node_port.is_some() || external.copied().any(|ip| v4(ip).is_some())
     }
 
-    /// The way in from pods and from the node itself.
+    /// Adds the map elements for the cluster IPs.
     fn inside(&self, addresses: &[IpAddr], pieces: &mut Pieces) {
         let local_only = self.service.internal_local;
         let served = if local_only { self.local } else { self.all };
@@ -102,7 +101,7 @@ impl At<'_> {
         }
     }
 
-    /// The ways in from outside: the node's own port, and addresses outside.
+    /// Adds the map elements and the chain for the node port and the external IPs.
     fn outside(&self, pieces: &mut Pieces) {
         if !self.has_outside() {
             return;
@@ -134,8 +133,8 @@ impl At<'_> {
         }
     }
 
-    /// A service that has endpoints, but none that this traffic may go to, is silent as Kubernetes
-    /// has it: another node may serve. One without any is refused.
+    /// The verdict for traffic that has no eligible endpoint. As in Kubernetes: reject if the service has no endpoints
+    /// at all, and drop if another node has some.
     fn without_endpoint(&self) -> String {
         if self.all.is_empty() {
             format!("goto {REFUSAL}")
@@ -144,16 +143,17 @@ impl At<'_> {
         }
     }
 
-    /// The rules for what comes by a node's port or by an address outside.
+    /// The rules for traffic to the node port or an external IP.
     fn outside_rules(&self) -> Vec<String> {
         let all = self.chain("all");
         let (mine, cluster) = (self.node.pod_cidr, self.node.cluster_cidr);
         let mark = mark();
         if !self.service.external_local {
-            // Answers must come back this way. To this node's own pods they do in any case.
+            // Masquerade so that replies return through this node. Replies to this node's own pods do so anyway.
             return vec![format!("ip saddr != {mine} {mark}"), format!("goto {all}")];
         }
-        // The policy is about clients outside. Pods and the node itself go to any endpoint.
+        // `externalTrafficPolicy: Local` applies only to external clients. Pods and the node itself may use any
+        // endpoint.
         let mut rules = vec![
             format!("ip saddr {mine} goto {all}"),
             format!("ip saddr {cluster} {mark} goto {all}"),
@@ -165,7 +165,7 @@ impl At<'_> {
         rules
     }
 
-    /// The chains that choose an endpoint, as far as something leads to them.
+    /// Adds the chains that choose an endpoint, but only those that are referenced.
     fn endpoints(&self, pieces: &mut Pieces) {
         let all = !self.service.internal_local || self.has_outside();
         let of_outside = self.service.external_local && self.has_outside();
@@ -188,7 +188,7 @@ impl At<'_> {
         }
     }
 
-    /// Any of them, by chance.
+    /// The DNAT rule that picks one of `targets` at random.
     fn choose(&self, targets: &[Target]) -> String {
         let protocol = self.port.protocol.word();
         if let [(address, port)] = targets {
@@ -201,19 +201,20 @@ impl At<'_> {
         )
     }
 
-    /// The one that the client was sent to before, or else any; and that is remembered.
+    /// The session affinity rules: send a known client to its previous endpoint; otherwise pick one at random and
+    /// record it.
     fn kept(&self, time: Duration, targets: &[Target], pieces: &mut Pieces) -> Vec<String> {
         let seconds = time.as_secs();
         let mut rules = Vec::new();
         let end = |(address, port): &Target| format!("end/{}/{address}/{port}", self.name);
         for target in targets {
             let (address, port) = target;
-            // The time is in the name: another time is another set.
+            // The name includes the timeout, so that changing the timeout creates a new set.
             let set = format!("kept/{seconds}/{}/{address}/{port}", self.name);
             let of = format!(
                 "type ipv4_addr; flags dynamic, timeout; timeout {seconds}s; size {KEPT_MAX};"
             );
-            // Two rules: a full set must not keep the packet from its endpoint.
+            // Use two rules, so that DNAT still happens if the set is full and the update fails.
             let remember = format!("update @{set} {{ ip saddr }}");
             let chain = vec![remember, self.choose(&[*target])];
             rules.push(format!("ip saddr @{set} goto {}", end(target)));

@@ -1,5 +1,5 @@
-//! What the table should hold, as data that can be compared, and the smallest change from one such
-//! state to another. Pure, and cheap for a small change of a large table.
+//! The desired nftables table as comparable data, and the minimal diff between two tables. Pure. A small change to a
+//! large table is cheap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::policies::{self, Policies};
 use super::{NodeView, services};
 use crate::catalog::{Catalog, ServiceKey};
 
-/// On whose behalf something is in the table.
+/// What a part of the table belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
     /// A service.
@@ -20,46 +20,46 @@ pub(super) enum Owner {
     Policies,
 }
 
-/// A place in a set or map.
+/// Identifies one element of a set or map.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Slot {
     /// The set's name.
     pub(super) set: String,
-    /// The key in it, as nftables writes it.
+    /// The element's key in nft syntax.
     pub(super) key: String,
 }
 
-/// What one owner puts into the table.
+/// The chains, sets and elements that one owner contributes to the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pieces {
-    /// Chains of its own, and their rules.
+    /// The owner's chains and their rules.
     pub(super) chains: BTreeMap<String, Vec<String>>,
-    /// Sets of its own, and their types. A name never stands for two types.
+    /// The owner's sets and their types. A set name always has the same type.
     pub(super) sets: BTreeMap<String, String>,
-    /// Elements of sets and maps; a set's have empty values.
+    /// Elements of sets and maps. The value is empty for a set element.
     pub(super) elements: BTreeMap<Slot, String>,
 }
 
 impl Pieces {
-    /// Adds an element; the first that takes a place keeps it.
+    /// Adds an element, unless its key is already present.
     pub(super) fn element(&mut self, set: &str, key: String, value: String) {
         let set = set.to_owned();
         self.elements.entry(Slot { set, key }).or_insert(value);
     }
 }
 
-/// What the table should hold.
+/// The desired content of a node's table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
     pub(super) node: NodeView,
     owners: OrdMap<Owner, Arc<Pieces>>,
-    /// Who wants what at a place. Two services may ask for one address outside; the first by name
-    /// has it, whichever came first, so that all nodes agree.
+    /// Each owner's value for an element. If two services claim the same external address, the first by name wins, so
+    /// that all nodes agree.
     elements: OrdMap<Slot, BTreeMap<Owner, String>>,
 }
 
 impl Table {
-    /// The table of a node before there is any service or policy.
+    /// A table without services or policies.
     #[must_use]
     pub fn new(node: NodeView) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Table {
         }
     }
 
-    /// Makes the table hold for a service what follows from a catalog; nothing, if it isn't there.
+    /// Updates a service's rules from the catalog. Removes them if the service no longer exists.
     pub fn put_service(&mut self, catalog: &Catalog, key: &ServiceKey) {
         let pieces = catalog
             .service(key)
@@ -77,7 +77,7 @@ impl Table {
         self.put(Owner::Service(key.clone()), pieces.unwrap_or_default());
     }
 
-    /// Makes the table hold what follows from the policies.
+    /// Replaces the network policy rules.
     pub fn put_policies(&mut self, policies: &Policies) {
         let pieces = policies::pieces(&self.node, policies);
         self.put(Owner::Policies, pieces);
@@ -112,28 +112,28 @@ impl Table {
     }
 }
 
-/// One step of a change. In the order of a list from [`diff`] each is possible after those before.
+/// One nftables operation. [`diff`] returns them in dependency order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Makes a set of a type.
+    /// Creates a set: name and type.
     AddSet(String, String),
-    /// Makes an empty chain.
+    /// Creates an empty chain.
     AddChain(String),
     /// Empties a chain.
     FlushChain(String),
     /// Adds a rule at the end of a chain.
     AddRule(String, String),
-    /// Takes a key out of a set or map.
+    /// Removes an element from a set or map: set name and key.
     RemoveElement(String, String),
-    /// Puts a key into a set, or with a value into a map.
+    /// Adds an element: set name, key, and a value that is empty unless it is a map.
     AddElement(String, String, String),
-    /// Removes an empty chain that nothing leads to.
+    /// Deletes an empty, unreferenced chain.
     DeleteChain(String),
-    /// Removes a set that no rule asks.
+    /// Deletes an unreferenced set.
     DeleteSet(String),
 }
 
-/// What leads from one table to another of the same node; nothing, if they are alike.
+/// The changes that turn `before` into `after`. Both must be tables of the same node.
 #[must_use]
 pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
     let (old, new) = changed_owners(before, after);
@@ -158,7 +158,7 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
         .into_iter()
         .filter(|name| !new.chains.contains_key(*name))
         .collect();
-    // First all of them are emptied: they may lead to each other.
+    // Flush all of them before deleting any, because they may refer to each other.
     changes.extend(gone.iter().map(|name| Change::FlushChain((*name).clone())));
     changes.extend(gone.iter().map(|name| Change::DeleteChain((*name).clone())));
     let gone = old.sets.keys().filter(|name| !new.sets.contains_key(*name));
@@ -166,8 +166,8 @@ pub fn diff(before: &Table, after: &Table) -> Vec<Change> {
     changes
 }
 
-/// The chains and sets of all owners that differ, before and after. Names contain their owner, so
-/// those of several owners never meet.
+/// The chains and sets of the owners that changed, before and after. Their names include the owner, so merging them
+/// causes no collisions.
 fn changed_owners(before: &Table, after: &Table) -> (Pieces, Pieces) {
     let (mut old, mut new) = (Pieces::default(), Pieces::default());
     let take = |into: &mut Pieces, from: &Pieces| {
@@ -190,7 +190,7 @@ fn changed_owners(before: &Table, after: &Table) -> (Pieces, Pieces) {
     (old, new)
 }
 
-/// Removals come first: nftables changes a value only by taking the key out and putting it back.
+/// The element changes, removals first: nftables can change a value only by removing and re-adding its key.
 fn elements(before: &Table, after: &Table) -> Vec<Change> {
     let (mut removed, mut added) = (Vec::new(), Vec::new());
     let mut remove =

@@ -1,38 +1,39 @@
-//! nftables' words for the table and its changes. Pure.
+//! Renders the table and its changes in nft syntax. Pure.
 
 use super::base;
 use super::events::Stamp;
 use super::table::{Change, Table, diff};
 
-/// Where addresses of services lead: address, protocol, port.
+/// Verdict map for service addresses, keyed by address, protocol and port.
 pub(super) const SERVICES: &str = "services";
-/// Where ports of the node lead: protocol, port.
+/// Verdict map for node ports, keyed by protocol and port.
 pub(super) const NODE_PORTS: &str = "node-ports";
-/// What becomes of packets to services that nobody translated.
+/// Verdict map for service traffic that no table translated.
 pub(super) const UNSERVED: &str = "unserved";
-/// What becomes of packets to ports of the node that nobody translated.
+/// Verdict map for node port traffic that no table translated.
 pub(super) const UNSERVED_NODE_PORTS: &str = "unserved-node-ports";
-/// Pods of this node that may reach themselves through a service.
+/// Set of this node's pods that may reach themselves through a service.
 pub(super) const HAIRPIN: &str = "hairpin";
-/// Pods whose outgoing traffic policies restrict, and the chain that judges.
+/// Maps each pod with restricted egress to its policy chain.
 pub(super) const EGRESS: &str = "egress";
-/// Pods whose incoming traffic policies restrict, and the chain that judges.
+/// Maps each pod with restricted ingress to its policy chain.
 pub(super) const INGRESS: &str = "ingress";
-/// The chain that says no at once.
+/// The chain that rejects a packet with a TCP reset or an ICMP error.
 pub(super) const REFUSAL: &str = "refusal";
-/// The set with the number of our last change: by it we know our own changes from others'.
+/// The set that holds the stamp of the agent's last transaction. It distinguishes the agent's changes from external
+/// ones.
 pub(super) const STAMP: &str = "stamp";
 
-/// Elements in one statement: nftables' messages stay well below its limit.
+/// Maximum elements per statement, which keeps netlink messages well below the size limit.
 const ELEMENTS_AT_ONCE: usize = 512;
 
-/// Whether a text can be a part of a chain's name: what Kubernetes allows in names of objects.
+/// Whether `text` is safe in a chain name: it has only characters that Kubernetes allows in object names.
 pub(super) fn is_name(text: &str) -> bool {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
     !text.is_empty() && text.chars().all(allowed)
 }
 
-/// `{ 0 : a, 1 : b }`
+/// Renders a map from indexes to items, such as `{ 0 : a, 1 : b }`.
 pub(super) fn numbered<T>(items: &[T], word: impl Fn(&T) -> String) -> String {
     let items = items.iter().enumerate();
     let items: Vec<String> = items
@@ -51,7 +52,7 @@ fn table_name(node: &str) -> String {
     format!("ip {}", bare_name(node))
 }
 
-/// Text that replaces the whole table in one step, whether or not it was there.
+/// The nft script that atomically creates or replaces the whole table.
 #[must_use]
 pub fn whole(table: &Table) -> String {
     let name = table_name(&table.node.table);
@@ -62,13 +63,13 @@ pub fn whole(table: &Table) -> String {
     text
 }
 
-/// Text that removes a node's table, whether or not it was there.
+/// The nft script that removes a node's table. It succeeds even if the table does not exist.
 pub(super) fn removal(node: &str) -> String {
     let name = table_name(node);
     format!("add table {name}\ndelete table {name}\n")
 }
 
-/// Text that leaves a number in the table.
+/// The nft statements that store `stamp` in the table.
 pub(super) fn stamp(node: &str, stamp: Stamp) -> String {
     let name = table_name(node);
     let Stamp { epoch, number } = stamp;
@@ -77,7 +78,7 @@ pub(super) fn stamp(node: &str, stamp: Stamp) -> String {
     )
 }
 
-/// Text that makes changes in one step.
+/// The nft script that applies `changes` atomically.
 #[must_use]
 pub fn transaction(node: &str, changes: &[Change]) -> String {
     let table = table_name(node);
@@ -107,7 +108,7 @@ pub fn transaction(node: &str, changes: &[Change]) -> String {
     text
 }
 
-/// The elements at the beginning of a list that one statement can name, and what is left.
+/// Joins the leading changes that fit into one element statement. Returns the element list and the remaining changes.
 fn together(changes: &[Change], word: impl Fn(&Change) -> Option<String>) -> (String, &[Change]) {
     let most = changes.iter().take(ELEMENTS_AT_ONCE);
     let words: Vec<String> = most.map_while(word).collect();

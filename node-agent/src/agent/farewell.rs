@@ -1,5 +1,5 @@
-//! What a stopping agent tells the servers: that its host is shutting down, or within what time it will be
-//! back. Until then its pods, which keep running, are not replaced.
+//! The shutdown notice: a stopping agent tells the servers either that its host is shutting down, or how soon it will
+//! be back. In the second case its pods keep running and are not replaced during that time.
 
 use std::time::Duration;
 
@@ -13,14 +13,14 @@ use tokio::time::{sleep, timeout};
 use crate::chain::Chain;
 use crate::servers::MANAGER;
 
-/// The limit of each step: whoever stopped the agent is waiting for it.
+/// Timeout of each step. Short, because the user or the init system is waiting for the agent to exit.
 const STEP_MAX: Duration = Duration::from_secs(3);
 
-/// How often the Node is read while the leader takes the baseline.
+/// Interval between reads of the Node while the leader records which pods respond to pings.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Waits until other nodes have pinged this node's pods, so that they notice if those stop answering right
-/// after the agent is gone. Returns whether they have. Older servers refuse the request.
+/// Waits until other nodes have pinged this node's pods, so that the leader notices if they stop responding right after
+/// the agent exits. Returns whether the pings happened. Older servers reject the request.
 pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
     let id = format!("{:016x}", rand::random::<u64>());
     let taken = async {
@@ -34,14 +34,14 @@ pub(super) async fn await_baseline(client: &Client, node: &str) -> bool {
     matches!(timeout(STEP_MAX, taken).await, Ok(Ok(())))
 }
 
-/// Asks for the restart grace. Returns whether the servers took the request.
+/// Requests the restart grace period. Returns whether the servers accepted the request.
 pub(super) async fn announce_restart(client: &Client, node: &str, within: Duration) -> bool {
     let within = format!("{}s", within.as_secs().max(1));
     tracing::info!("stopping; containers keep running, with a restart grace of {within}");
     announce(client, node, &within).await
 }
 
-/// Has the node's pods taken out of their services at once.
+/// Tells the servers to remove the node's pods from their Services immediately.
 pub(super) async fn announce_shutdown(client: &Client, node: &str) {
     tracing::info!("the host is shutting down; its pods will be replaced");
     announce(client, node, SHUTDOWN).await;
@@ -71,7 +71,7 @@ async fn annotate(
     client.patch(&key, None, &patch, &options).await
 }
 
-/// Whether the init system is stopping everything, containers included.
+/// Whether the init system is shutting the host down, which also stops the containers.
 pub(super) async fn is_host_shutting_down() -> bool {
     let (systemd, sysv) = tokio::join!(
         output("systemctl", &["is-system-running"]),
@@ -81,14 +81,14 @@ pub(super) async fn is_host_shutting_down() -> bool {
     is_shutdown(&systemd, &sysv, &openrc)
 }
 
-/// Reads the state of systemd, the previous and the current runlevel, and OpenRC's runlevel.
+/// Detects a shutdown from the output of `systemctl is-system-running`, the output of `runlevel`, or OpenRC's runlevel.
 fn is_shutdown(systemd: &str, sysv: &str, openrc: &str) -> bool {
     systemd.trim() == "stopping"
         || matches!(sysv.split_whitespace().nth(1), Some("0" | "6"))
         || matches!(openrc.trim(), "shutdown" | "reboot")
 }
 
-/// What a program prints; nothing if it is not installed or hangs.
+/// Runs a program and returns its stdout; empty if the program is missing or times out.
 async fn output(program: &str, args: &[&str]) -> String {
     let mut command = Command::new(program);
     match timeout(STEP_MAX, command.args(args).kill_on_drop(true).output()).await {

@@ -1,4 +1,4 @@
-//! The node's gateway, if it runs one: on threads of its own, with the agent's identity.
+//! Runs the node's gateway, if one is configured. It has its own threads and uses the agent's identity.
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use crate::chain::Chain;
 use crate::config::AgentConfig;
 use crate::last_state::{LastState, SERVERS_WAIT};
 
-/// A gateway that runs.
+/// Handle to the running gateway.
 pub(super) struct Running {
-    /// The revision whose endpoints it uses.
+    /// The revision of the endpoints that the gateway currently uses.
     pub(super) applied: watch::Receiver<Revision>,
     task: JoinHandle<()>,
     stop: CancellationToken,
 }
 
-/// Opens the doors of the gateway that is wanted.
+/// Binds the gateway's ports, if a gateway is configured.
 pub(super) async fn open(config: &AgentConfig) -> Result<Option<Gateway>, AgentError> {
     let Some(wanted) = &config.gateway else {
         return Ok(None);
@@ -33,7 +33,7 @@ pub(super) async fn open(config: &AgentConfig) -> Result<Option<Gateway>, AgentE
     Ok(Some(opened.map_err(AgentError::Gateway)?))
 }
 
-/// Waits for something that the gateway cannot start without. Its clients get 503 meanwhile.
+/// Awaits `wait`, a prerequisite of the gateway. The gateway responds with 503 in the meantime.
 pub(super) async fn rejecting<T>(gateway: Option<&Gateway>, wait: impl Future<Output = T>) -> T {
     let Some(gateway) = gateway else {
         return wait.await;
@@ -44,7 +44,7 @@ pub(super) async fn rejecting<T>(gateway: Option<&Gateway>, wait: impl Future<Ou
     }
 }
 
-/// Lets requests in once the routes are known, from the servers or from the last state.
+/// Starts the gateway. It serves requests once it has routes, either from the servers or from the saved state.
 pub(super) fn start(
     gateway: Option<Gateway>,
     client: &Client,
@@ -72,7 +72,7 @@ pub(super) fn start(
             never = feed => never,
         };
         if let Err(error) = ended {
-            tracing::error!(error = %Chain(&error), "the gateway ended");
+            tracing::error!(error = %Chain(&error), "the gateway exited with an error");
         }
     });
     Some(Running {
@@ -82,8 +82,8 @@ pub(super) fn start(
     })
 }
 
-/// Passes each catalog of the servers on. The gateway has a channel of its own: the rest of the agent must not
-/// take a saved catalog for the current one.
+/// Forwards each synced catalog from the servers to the gateway. The gateway has its own channel because it may also
+/// get a saved catalog, which the rest of the agent must not mistake for the current one.
 async fn forward(mut live: watch::Receiver<Arc<Catalog>>, shown: &watch::Sender<Arc<Catalog>>) {
     loop {
         let catalog = Arc::clone(&live.borrow_and_update());
@@ -96,7 +96,7 @@ async fn forward(mut live: watch::Receiver<Arc<Catalog>>, shown: &watch::Sender<
     }
 }
 
-/// Fills in from the last state what the servers have not sent in time.
+/// Falls back to the saved state for any data that the servers have not sent within `SERVERS_WAIT`.
 async fn restore(
     last: &LastState,
     objects: &watch::Sender<Arc<Objects>>,
@@ -108,7 +108,7 @@ async fn restore(
     fill(catalog, |catalog| catalog.synced, saved).await;
 }
 
-/// Publishes the saved value unless the servers' value is there first.
+/// Publishes the saved value, unless the value from the servers has already arrived.
 async fn fill<T>(
     shown: &watch::Sender<Arc<T>>,
     is_synced: fn(&T) -> bool,
@@ -129,7 +129,7 @@ async fn fill<T>(
 }
 
 impl Agent {
-    /// What both the packet rules and the gateway have in effect.
+    /// Returns a channel with the revision that both the nftables rules and the gateway have applied.
     pub(super) fn both(
         &mut self,
         rules: watch::Receiver<Revision>,
@@ -141,9 +141,8 @@ impl Agent {
     }
 }
 
-/// Tells what both have in effect for as long as it is polled. A gateway that has ended sends
-/// nobody anywhere: the rules alone count from then on, or all pods of the cluster that stop would
-/// wait for this node.
+/// Continuously publishes the lower of the two applied revisions. If the gateway exits, only the nftables revision
+/// counts from then on. Otherwise every terminating pod in the cluster would wait for this node.
 async fn tell_least(
     mut rules: watch::Receiver<Revision>,
     gateway: watch::Receiver<Revision>,
@@ -164,7 +163,7 @@ async fn tell_least(
         let is_there = tokio::select! {
             changed = rules.changed() => {
                 if changed.is_err() {
-                    // The agent is ending.
+                    // The agent is shutting down.
                     std::future::pending::<()>().await;
                 }
                 true
@@ -178,11 +177,11 @@ async fn tell_least(
 }
 
 impl Running {
-    /// Ends it; requests under way get their time.
+    /// Stops the gateway, giving in-flight requests time to finish.
     pub(super) async fn stop(self) {
         self.stop.cancel();
         if let Err(error) = self.task.await {
-            tracing::error!(%error, "the gateway failed");
+            tracing::error!(%error, "the gateway task failed");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Starts what looks after the node's images.
+//! Starts the node's image garbage collection and sets up the image loader.
 
 use std::sync::{Arc, Mutex};
 
@@ -10,18 +10,19 @@ use crate::identity::wall_clock;
 use crate::images::{ImageKeeper, Loader, Means, Room};
 use crate::memory::Failures;
 
-/// The doors to the node's images.
+/// Handles to the node's image management.
 pub(super) struct Images {
-    /// Where pulls ask for room.
+    /// Frees disk space before a pull.
     pub(super) room: Room,
-    /// Where images go that people send.
+    /// Imports image archives that users upload.
     pub(super) loader: Loader,
-    /// Whether the disk is too full.
+    /// Whether the node is under disk pressure.
     pub(super) pressure: watch::Receiver<bool>,
 }
 
 impl Agent {
-    /// Starts the keeper of the images. It knows the node's pods, and wakes their loop.
+    /// Starts image garbage collection, which keeps the images of the `desired` pods. The loader notifies `wake` after
+    /// an import.
     pub(super) fn start_image_keeper(
         &mut self,
         desired: watch::Receiver<Desired>,

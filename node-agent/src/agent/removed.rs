@@ -1,5 +1,5 @@
-//! What the agent of a node that was removed does last: it stops the node's pods. The cluster has
-//! deleted them and started others in their place; here nobody else would ever stop them.
+//! Stops the pods of a node that was removed from the cluster, before the agent exits. The cluster has already deleted
+//! and replaced them, and nothing else on this machine would stop them.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use tokio::sync::watch;
 use crate::desired::Desired;
 use crate::reconcile::View;
 
-/// How long the pods may take to end; what is left then goes on running.
+/// How long to wait for the pods to stop. Containers that remain after that keep running.
 const STOP_MAX: Duration = Duration::from_secs(60);
 
-/// What the reconciler is told, and what it sees.
+/// The reconciler's input (desired pods) and output (observed state).
 #[derive(Clone)]
 pub(super) struct Hold {
     pub(super) desired: watch::Sender<Desired>,
@@ -19,7 +19,7 @@ pub(super) struct Hold {
 }
 
 impl Hold {
-    /// Wants no pod any more, and waits until there is none.
+    /// Sets the desired pods to none and waits until all pods are gone.
     pub(super) async fn release(mut self) {
         tracing::info!("the node was removed from the cluster; stopping its pods");
         self.desired.send_replace(Desired {
@@ -30,8 +30,10 @@ impl Hold {
             view.desired.synced && view.desired.pods.is_empty() && view.sights.is_empty()
         });
         match tokio::time::timeout(STOP_MAX, empty).await {
-            Ok(Ok(_)) => tracing::info!("all pods have ended"),
-            Ok(Err(_)) | Err(_) => tracing::warn!("some containers go on running"),
+            Ok(Ok(_)) => tracing::info!("all pods have stopped"),
+            Ok(Err(_)) | Err(_) => {
+                tracing::warn!("timed out stopping the pods; some containers are still running")
+            }
         }
     }
 }

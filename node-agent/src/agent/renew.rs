@@ -1,6 +1,6 @@
-//! Keeps the node's certificate good, without a restart and without breaking a connection: renews it at two
-//! thirds of its life and when the cluster's CA is replaced, and joins again where that helps. Ends when
-//! the servers deal no more with this agent and only people can change that.
+//! Keeps the node's certificate valid, without restarting the agent or dropping connections. Renews it at two thirds of
+//! its lifetime and on CA rotation, and rejoins the cluster when that can fix a rejection. Exits when the servers
+//! reject the agent and an administrator must intervene.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,25 +17,24 @@ use crate::join::{self, JoinError};
 use crate::refusal::{Means, Refused, Remedy, remedy};
 use crate::token::JoinToken;
 
-/// The wait after a renewal failed; a third of the certificate's life is left for this.
+/// Delay before a failed renewal is retried. A third of the certificate's lifetime remains for retries.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// A new certificate is not renewed sooner than this, even if the machine's clock says that it
-/// does not hold.
+/// Minimum time before a new certificate is renewed, even if it is invalid according to the local clock.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Keeps the certificate good.
+/// The task that renews the certificate.
 pub(super) struct Renewal {
     pub(super) client: Client,
     pub(super) home: Home,
     pub(super) known: watch::Sender<Arc<Identity>>,
-    /// What the agent was started with, for joining again.
+    /// The agent's configuration, needed to rejoin.
     pub(super) config: AgentConfig,
-    /// What the reverse connections hear.
+    /// Rejections received on the reverse connections.
     pub(super) refused: watch::Receiver<Option<Refused>>,
-    /// The CAs that the servers trust, as the directory hears; none if it has heard nothing.
+    /// The CAs that the servers trust, from server discovery; empty until a server has reported them.
     pub(super) authorities: watch::Receiver<Vec<String>>,
-    /// Whether people were told what is waited for.
+    /// Whether the warning about the current rejection has been logged.
     pub(super) waits: bool,
 }
 
@@ -45,22 +44,23 @@ enum RenewError {
     Ask(#[from] Box<JoinError>),
     #[error(transparent)]
     Keep(#[from] IdentityError),
-    #[error("use the new certificate")]
+    #[error("cannot use the new certificate")]
     Use(#[source] skiff_client::TlsError),
-    #[error("use the new certificate")]
+    #[error("cannot switch to the new certificate")]
     Switch(#[source] skiff_client::ConfigError),
 }
 
 impl Renewal {
-    /// Runs until the agent has to end, and says why.
+    /// Runs until the agent must exit, and returns the reason.
     pub(super) async fn run(mut self, node: &str) -> AgentError {
-        // While two CAs are trusted, the last process may have ended before it told which one it holds.
+        // During a CA rotation, renew immediately: the previous process may have exited before reporting which CA
+        // signed its certificate.
         let mut due_in = (self.known.borrow().authorities().len() > 1).then_some(Duration::ZERO);
         loop {
             let wait = match validity(&self.known.borrow().pair) {
                 Ok(held) => held.renew_in(wall_clock()).max(PAUSE),
                 Err(error) => {
-                    tracing::error!(error = %Chain(&error), "cannot read the certificate's life");
+                    tracing::error!(error = %Chain(&error), "cannot read the certificate's validity period");
                     RETRY
                 }
             };
@@ -79,8 +79,9 @@ impl Renewal {
         }
     }
 
-    /// Renews the certificate. Returns how soon to do so again, if that cannot wait: the servers learn by the next
-    /// renewal that a certificate of another CA was kept.
+    /// Renews the certificate. Returns a delay if another renewal is needed early: after a failure, or after the
+    /// signing CA changed. In the second case, the next renewal tells the servers that the node has stored the new CA's
+    /// certificate.
     async fn renew(&self, node: &str) -> Option<Duration> {
         let held = Arc::clone(&self.known.borrow());
         let renewed = async {
@@ -94,13 +95,13 @@ impl Renewal {
                 (self.known.borrow().signer() != held.signer()).then_some(Duration::ZERO)
             }
             Err(error) => {
-                tracing::warn!(error = %Chain(&error), "certificate not renewed; will retry");
+                tracing::warn!(error = %Chain(&error), "cannot renew the certificate; will retry");
                 Some(RETRY)
             }
         }
     }
 
-    /// Joins with the token if that helps.
+    /// Handles a rejection: rejoins with the token if that can fix it, and otherwise waits or fails.
     async fn join_again(&mut self, node: &str, refused: Refused) -> Result<(), AgentError> {
         let Refused { why, .. } = refused;
         let refusal = || AgentError::Refused {
@@ -118,8 +119,8 @@ impl Renewal {
             (Remedy::Join, Some(token)) => token,
             (Remedy::Join, None) | (Remedy::End, _) => return Err(refusal()),
             (Remedy::Wait, _) if why == Refusal::Expired => {
-                self.wait("a server says that the node's certificate has expired, and this machine's clock does \
-                     not: set the clocks right");
+                self.wait("a server reports that the node's certificate has expired, but it is valid according to \
+                     this machine's clock: synchronize the clocks");
                 return Ok(());
             }
             (Remedy::Wait, _) => {
@@ -132,7 +133,7 @@ impl Renewal {
             self.home.forget_next_key()?;
         }
         let joined = match joined {
-            // The token is as old as the certificate.
+            // The token belongs to the old CA too.
             Err(JoinError::WrongCa { .. }) if why == Refusal::OtherCa => {
                 self.wait(refusal());
                 return Ok(());
@@ -142,15 +143,15 @@ impl Renewal {
         let taken = self.take(joined).await;
         taken.map_err(|error| AgentError::Ended(Chain(&error).to_string()))?;
         self.home.forget_next_key()?;
-        // Whatever else was said was about the old certificate.
+        // Any other pending rejections refer to the old certificate.
         self.refused.mark_unchanged();
         self.waits = false;
-        tracing::info!(node, reason = why.word(), "joined the cluster again");
+        tracing::info!(node, reason = why.word(), "rejoined the cluster");
         Ok(())
     }
 
-    /// Joins with a new key, unless the node's name still belongs to the old one. The node may have been removed
-    /// because its key was stolen, and that key must not become good again.
+    /// Joins with a new key, unless the node's name is still bound to the old key. The node may have been removed
+    /// because its key was stolen, and that key must not become valid again.
     async fn join(
         &self,
         node: &str,
@@ -161,27 +162,27 @@ impl Renewal {
         if why == Refusal::Removed {
             return with(self.home.new_key()?).await;
         }
-        // The other refusals do not tell whether the node was removed as well.
+        // The other rejection reasons do not reveal whether the node was also removed.
         match with(self.home.next_key()?).await {
             Err(JoinError::NameTaken { .. }) => with(self.home.key()?).await,
             joined => joined,
         }
     }
 
-    /// Says once what people have to do.
+    /// Logs, only once, a problem that an administrator must fix.
     fn wait(&mut self, why: impl std::fmt::Display) {
         if !std::mem::replace(&mut self.waits, true) {
-            tracing::warn!("{why}; the containers go on");
+            tracing::warn!("{why}; containers keep running");
         }
     }
 
-    /// Whether a token names another CA than the one whose certificate the node has.
+    /// Whether the token names a different CA than the one that signed the node's certificate.
     fn is_news(&self, token: &JoinToken) -> bool {
         let signer = self.known.borrow().signer();
         signer.as_deref() != Some(token.ca_hash())
     }
 
-    /// Keeps an identity and uses it from now on.
+    /// Stores the identity and switches the client to it.
     async fn take(&self, identity: Identity) -> Result<(), RenewError> {
         let pair = identity.pair.as_bytes();
         let own = skiff_client::Identity::from_pem(pair, pair).map_err(RenewError::Use)?;
@@ -194,8 +195,8 @@ impl Renewal {
     }
 }
 
-/// Waits until the servers say that they trust other CAs than this node does: then it needs a certificate of
-/// the newest one, and must forget the one that is gone.
+/// Waits until the servers report a different set of trusted CAs than this node has. The node then needs a certificate
+/// from the newest CA and must drop any retired CA.
 async fn replaced(told: &mut watch::Receiver<Vec<String>>, known: &watch::Sender<Arc<Identity>>) {
     loop {
         if told.changed().await.is_err() {
@@ -208,11 +209,11 @@ async fn replaced(told: &mut watch::Receiver<Vec<String>>, known: &watch::Sender
     }
 }
 
-/// Waits for the next refusal.
+/// Waits for the next rejection.
 async fn refusal(told: &mut watch::Receiver<Option<Refused>>) -> Refused {
     loop {
         if told.changed().await.is_err() {
-            // No reverse connection will be made any more: the agent ends.
+            // The tunnels have stopped, so the agent is shutting down.
             return std::future::pending().await;
         }
         if let Some(refused) = *told.borrow_and_update() {

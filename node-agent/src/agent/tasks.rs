@@ -1,4 +1,4 @@
-//! The tasks of an agent and the channels between them.
+//! Starts the agent's tasks and creates the channels between them.
 
 use std::collections::BTreeSet;
 use std::{sync::Arc, time::Duration};
@@ -29,7 +29,7 @@ use crate::{
     runtime::Runtime, servers::Servers, statuses::Statuses, tunnel::Tunnel, volumes::Volumes,
 };
 
-/// An agent that knows who it is.
+/// The state of an agent that has loaded its identity.
 pub(super) struct Agent {
     /// The random id of this process.
     pub(super) process: String,
@@ -41,27 +41,27 @@ pub(super) struct Agent {
     pub(super) overlay: Overlay,
     pub(super) fence: Arc<Fence>,
     pub(super) identity: watch::Receiver<Arc<Identity>>,
-    /// Where the tunnels say that the servers deal no more with this agent.
+    /// The tunnels report here when a server rejects this agent.
     pub(super) refused: watch::Sender<Option<Refused>>,
-    /// Whether a server has taken this process for the one that speaks for its node.
+    /// Whether a server has accepted this process as the node's agent.
     pub(super) welcome: watch::Sender<bool>,
-    /// The servers, those included that they have named.
+    /// All known servers, both configured and discovered.
     pub(super) servers: watch::Sender<Arc<Known>>,
-    /// Where the directory says which CAs the servers trust.
+    /// Server discovery reports here which CAs the servers trust.
     pub(super) authorities: watch::Sender<Vec<String>>,
-    /// Nodes, services, endpoints.
+    /// The current nodes, services and endpoints.
     pub(super) catalog: watch::Receiver<Arc<Catalog>>,
-    /// What the gateway and the DNS server serve until the servers answer.
+    /// Saved state that the gateway and the DNS server use until a server responds.
     pub(super) last_state: crate::last_state::LastState,
-    /// The revision whose endpoints the node's gateway uses, if it runs one.
+    /// The endpoint revision that the gateway has applied; `None` without a gateway.
     pub(super) gateway: Option<watch::Receiver<Revision>>,
-    /// The node's pods, once the agent has started.
+    /// Handle to the reconciler; `None` until the tasks have started.
     pub(super) pods: Option<Hold>,
-    /// All that begins anew when the facts are others.
+    /// The tasks that are restarted when the machine's IP address changes.
     pub(super) tasks: JoinSet<()>,
 }
 
-/// What the reconciler hears from others.
+/// The reconciler's inputs from other tasks.
 struct Hears {
     wake: Arc<Notify>,
     network: watch::Receiver<NetworkState>,
@@ -71,7 +71,7 @@ struct Hears {
 }
 
 impl Agent {
-    /// Starts the tasks that rest on the facts.
+    /// Starts the tasks that depend on `facts`, the machine's properties.
     pub(super) fn start(&mut self, stop: &CancellationToken) {
         let wake = Arc::new(Notify::new());
         let (view, shown) = watch::channel(View::default());
@@ -140,7 +140,7 @@ impl Agent {
         }
     }
 
-    /// Says how the network is, and up to which revision the catalog is in effect here.
+    /// Starts the network task. Returns its state, the catalog revision it has applied, and the network policy handle.
     fn start_network(
         &mut self,
         wake: &Arc<Notify>,
@@ -172,7 +172,7 @@ impl Agent {
         (network, in_effect, isolation)
     }
 
-    /// The node, as pods may ask about it.
+    /// The node properties that the downward API exposes to pods.
     fn place(&self) -> Place {
         Place {
             node: self.facts.name.clone(),
@@ -252,8 +252,8 @@ impl Agent {
 }
 
 impl Agent {
-    /// Runs what changes anything, here or in the cluster, as soon as a server has taken this process for
-    /// the one that speaks for its node. A copied data directory has the same key.
+    /// Spawns `task` once a server has accepted this process as the node's agent. Every task that modifies the machine
+    /// or the cluster must wait for this, because an agent with a copied data directory has the same key.
     fn once_welcome(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         let mut welcome = self.welcome.subscribe();
         self.tasks.spawn(async move {
@@ -263,25 +263,25 @@ impl Agent {
         });
     }
 
-    /// Tells the servers why the agent stops.
+    /// Sends the shutdown notice to the servers.
     pub(super) async fn leave(&mut self) {
         if !*self.welcome.borrow() {
             return;
         }
         let (client, node, within) = (&self.client, &self.facts.name, self.config.restart_grace);
         if farewell::is_host_shutting_down().await {
-            // A late write of the node's or a pod's status would undo the announcement.
+            // Stop the tasks first: a late write of a node or pod status would undo the notice.
             self.tasks.shutdown().await;
             farewell::announce_shutdown(client, node).await;
         } else if !within.is_zero() {
-            // Heartbeats go on meanwhile.
+            // Heartbeats continue during this wait.
             let is_probed = farewell::await_baseline(client, node).await;
             self.tasks.shutdown().await;
             if farewell::announce_restart(client, node, within).await {
                 self.fence
                     .extend(Duration::from_secs(within.as_secs()))
                     .await;
-                // The first try may have met an election, if this host's server is stopping too.
+                // The first attempt may have hit a leader election, if a server on this host is stopping too.
                 if !is_probed && !farewell::await_baseline(client, node).await {
                     tracing::warn!("the servers did not confirm that they probe this node's pods");
                 }
@@ -289,7 +289,7 @@ impl Agent {
         }
     }
 
-    /// Keeps the node's resolver; pods are told of it as soon as it has an address.
+    /// Starts the task that manages the node's DNS server. Pods can use the server as soon as it has an address.
     fn start_resolver(&mut self) -> Names {
         let (shown, cluster) = watch::channel(None);
         let data_dir = &self.config.data_dir;

@@ -1,4 +1,4 @@
-//! Requests and limits as the kernel takes them: shares, quota, bytes, and who dies first.
+//! Converts requests and limits into kernel settings: CPU shares, CPU quota, memory limit and OOM score.
 
 use std::collections::BTreeMap;
 
@@ -8,14 +8,14 @@ use skiff_api::quantity;
 
 use crate::runtime::Resources;
 
-/// Kubernetes' least weight: what a container without a request gets.
+/// Minimum CPU shares, as in Kubernetes. A container without a CPU request gets this value.
 const SHARES_MIN: u64 = 2;
 
-/// The kernel's least quota per period of 100 ms.
+/// The kernel's minimum CPU quota per 100 ms period.
 const QUOTA_MIN_MICROS: u64 = 1000;
 
-/// Bounds of a container's resources, by Kubernetes' rules. `node_memory` is in bytes. What the whole
-/// pod may use bounds each container that has no bound of its own.
+/// Computes a container's resource settings by Kubernetes' rules. `node_memory` is in bytes. A pod-level limit applies
+/// to each container that has no limit of its own.
 #[must_use]
 pub fn resources(
     container: &Container,
@@ -55,8 +55,8 @@ fn amount(amounts: &BTreeMap<String, Quantity>, name: &str) -> Option<u64> {
     u64::try_from(parse(text).ok()?).ok()
 }
 
-/// The kernel kills the highest score first: those who asked for nothing, then those who asked for
-/// a small part of the machine.
+/// Computes `oom_score_adj`. The kernel kills the highest score first: BestEffort containers, then those that request a
+/// small share of the node's memory.
 fn oom_score(qos: &str, memory_request: u64, node_memory: i64) -> i32 {
     match qos {
         "Guaranteed" => -997,

@@ -1,22 +1,22 @@
-//! Who a container runs as and what it may do: the pod's wishes, overridden by the container's.
+//! Computes a container's user and privileges. The container's security context overrides the pod's.
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec, SELinuxOptions};
 
 use crate::runtime::{ImageInfo, Profile, Security};
 
-/// What the Engine calls no profile at all.
+/// The profile name that Docker treats as "no profile".
 const UNCONFINED: &str = "unconfined";
 
-/// Why a container may not run as it is (`CreateContainerConfigError`).
+/// Why a container's security context cannot be satisfied (`CreateContainerConfigError`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecurityError {
-    /// The pod forbids root, and nothing says who else.
+    /// `runAsNonRoot` is set, there is no `runAsUser`, and the image runs as root.
     #[error("container has runAsNonRoot and image will run as root")]
     ImageIsRoot,
-    /// The pod forbids root and asks for it.
+    /// `runAsNonRoot` is set, and `runAsUser` is 0.
     #[error("container's runAsUser breaks non-root policy")]
     UserIsRoot,
-    /// The pod forbids root, and the image names a user that cannot be checked.
+    /// `runAsNonRoot` is set, and the image's user is a name, which cannot be verified.
     #[error(
         "container has runAsNonRoot and image has non-numeric user ({user}), cannot verify user is \
          non-root"
@@ -25,20 +25,20 @@ pub enum SecurityError {
         /// The image's user.
         user: String,
     },
-    /// The pod wants none of the image's groups, and one of them is the user's first.
+    /// `supplementalGroupsPolicy` is `Strict`, and the user's primary group is known only inside the image.
     #[error(
-        "supplementalGroupsPolicy Strict needs a runAsGroup: the image does not tell the group of its user"
+        "supplementalGroupsPolicy Strict requires runAsGroup: the image does not specify its user's group"
     )]
     GroupIsUnknown,
-    /// A profile has the name that stands for none.
-    #[error("there is no AppArmor profile of the name \"unconfined\"")]
+    /// A `Localhost` AppArmor profile is named `unconfined`, which would disable AppArmor.
+    #[error("there is no AppArmor profile named \"unconfined\"")]
     NoProfile,
 }
 
-/// The security settings of a container. `seccomp` is the text of the profile that it names.
+/// Computes a container's security settings. `seccomp` is the content of its `Localhost` profile, if any.
 ///
 /// # Errors
-/// [`SecurityError`] if it would run as root against the pod's wish, or if its groups cannot be told.
+/// [`SecurityError`] if the container would violate `runAsNonRoot`, or its group cannot be determined.
 pub fn security(
     spec: &PodSpec,
     container: &Container,
@@ -65,7 +65,7 @@ pub fn security(
     let seccomp_kind = own.seccomp_profile.or(pod.seccomp_profile);
     let seccomp = seccomp_kind.map(|profile| (profile.type_, seccomp));
     let privileged = own.privileged.unwrap_or(false);
-    // A privileged container is not confined, whatever else is said: as in Kubernetes.
+    // As in Kubernetes, a privileged container ignores seccomp and AppArmor profiles.
     let profile = |found: Option<(String, Option<String>)>| match found {
         Some((kind, custom)) if !privileged => profile(&kind, custom),
         Some(_) | None => Profile::Engine,
@@ -90,7 +90,7 @@ pub fn security(
     })
 }
 
-/// The seccomp profile of the node that a container names, if it does.
+/// The name of the container's `Localhost` seccomp profile, if it uses one.
 #[must_use]
 pub fn seccomp_file<'a>(spec: &'a PodSpec, container: &'a Container) -> Option<&'a str> {
     let own = container.security_context.as_ref();
@@ -109,7 +109,7 @@ fn profile(kind: &str, custom: Option<String>) -> Profile {
     }
 }
 
-/// The parts of an SELinux label that are given.
+/// The SELinux label components that are set, as `name:value`.
 fn label(options: Option<SELinuxOptions>) -> Vec<String> {
     let options = options.unwrap_or_default();
     let parts = [
@@ -125,7 +125,7 @@ fn label(options: Option<SELinuxOptions>) -> Vec<String> {
     given.collect()
 }
 
-/// The user with a group. Only to users without one does the engine add the groups of the image.
+/// Ensures that the user has an explicit group. Docker adds the image's supplemental groups only if no group is given.
 fn with_group(
     user: (Option<i64>, Option<i64>),
     image: &str,
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn groups_of_the_image_are_left_out_if_the_pod_says_so() {
         let cases = [
-            // name, user and group of the pod, user of the image, what the engine is told
+            // name, user and group of the pod, user of the image, what is passed to Docker
             ("both given", (Some(1), Some(2)), "", Ok((Some(1), Some(2)))),
             ("both in the image", (None, None), "1:2", Ok((None, None))),
             ("root", (Some(0), None), "app", Ok((Some(0), Some(0)))),

@@ -67,11 +67,14 @@ fn answers_are_read() {
             r#"[{"address":"[::1]:6443"},{"address":"b:1"}]"#,
             Ok("::1 b"),
         ),
-        ("[]", Err("the servers name 0 servers: expected 1 to 64")),
-        (r#"[{"address":"a b"}]"#, Err("read the cluster's servers")),
+        ("[]", Err("the server list has 0 servers: expected 1 to 64")),
+        (
+            r#"[{"address":"a b"}]"#,
+            Err("the server list contains an invalid address"),
+        ),
         (
             r#"[{"address":"http://a:1"}]"#,
-            Err("read the cluster's servers"),
+            Err("the server list contains an invalid address"),
         ),
     ];
     for (list, expected) in cases {

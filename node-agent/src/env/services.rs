@@ -1,14 +1,13 @@
-//! The variables that tell a container of the services of its namespace, as Kubernetes names them.
-//! Pure.
+//! The environment variables that describe the Services in a pod's namespace, named as in Kubernetes. Pure.
 
 use skiff_api::k8s_openapi::api::core::v1::PodSpec;
 use skiff_network::Catalog;
 use skiff_network::catalog::{Reach, Service, ServiceKey};
 
-/// The service that stands for the API; every pod is told of it.
+/// The API server's Service. Every pod gets its variables.
 const API: (&str, &str) = ("default", "kubernetes");
 
-/// The variables of a pod's containers, the API's first.
+/// The service variables of a pod's containers, starting with those of the API server.
 #[must_use]
 pub fn services(catalog: &Catalog, namespace: &str, spec: &PodSpec) -> Vec<(String, String)> {
     let mut env = Vec::new();
@@ -19,7 +18,7 @@ pub fn services(catalog: &Catalog, namespace: &str, spec: &PodSpec) -> Vec<(Stri
     if spec.enable_service_links == Some(false) {
         return env;
     }
-    // A service of that name in the pod's own namespace is not the API.
+    // A Service named `kubernetes` in the pod's namespace must not override the API server's variables.
     let own = catalog
         .services_in(namespace)
         .filter(|service| &*service.key.name != api);
@@ -48,7 +47,7 @@ fn add(env: &mut Vec<(String, String)>, service: &Service) {
         let at = std::net::SocketAddr::new(*address, port);
         format!("{protocol}://{at}")
     };
-    // As links between Docker containers once were.
+    // Variables in the format of legacy Docker links.
     set("PORT", url(first.protocol.word(), first.port));
     for port in &service.ports {
         let (protocol, number) = (port.protocol.word(), port.port);
@@ -60,7 +59,7 @@ fn add(env: &mut Vec<(String, String)>, service: &Service) {
     }
 }
 
-/// A name as variables are written: `my-cart` is `MY_CART`.
+/// Converts a name to variable form: `my-cart` becomes `MY_CART`.
 fn variable(name: &str) -> String {
     name.to_uppercase().replace(['-', '.'], "_")
 }

@@ -173,7 +173,7 @@ fn pods_may_ask_about_themselves() {
         (
             "an unknown field",
             field("spec.containers"),
-            Err("environment variable X: unsupported fieldPath: spec.containers"),
+            Err("cannot resolve environment variable X: unsupported fieldPath: spec.containers"),
         ),
         (
             "a missing limit is the node's",
@@ -193,7 +193,9 @@ fn pods_may_ask_about_themselves() {
         (
             "an unknown resource",
             resource("limits.luck"),
-            Err("environment variable X: unsupported container resource: limits.luck"),
+            Err(
+                "cannot resolve environment variable X: unsupported container resource: limits.luck",
+            ),
         ),
     ]);
 }
@@ -255,7 +257,7 @@ fn variables_that_double_come_to_an_end() {
     env[0]["value"] = "x".into();
     assert_eq!(
         environment(json!({"env": env})).unwrap_err(),
-        "the environment has more than 8 MiB"
+        "the environment is larger than 8 MiB"
     );
     let words = expand(
         &vec!["$(A)".into(); 100],

@@ -1,5 +1,5 @@
-//! A small process beside the agent that kills containers at the end of their leases. It needs neither the
-//! agent, the engine nor the disk: it finds processes by their cgroups. It runs only while they do.
+//! A small separate process that kills containers when their leases expire. It finds their processes by cgroup, so it
+//! does not depend on the agent, Docker or the disk. It runs only while there are fenced containers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,33 +15,33 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// Between two looks at the clock; far less than the leader's margin.
+/// Interval between expiry checks; far shorter than the leader's safety margin.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long one order, or the start of the process, may take.
+/// Timeout of one command, including the watchdog's startup.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// A container is looked for so long after its lease: a slow engine may start it late.
+/// How long to keep scanning for a container after its lease expires, since a slow Docker may start it late.
 const LINGER: Duration = Duration::from_secs(30);
 
-/// The time since the machine started. It goes on while the machine is suspended.
+/// Time since boot, including time spent suspended.
 pub(crate) fn now() -> Duration {
     clock_gettime(ClockId::Boottime)
         .try_into()
         .unwrap_or_default()
 }
 
-/// When each container is killed, by its id.
+/// The kill deadline of each container, by container id.
 type Ends = BTreeMap<String, Duration>;
 
-/// What an agent tells its watchdog.
+/// A command from the agent to the watchdog.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// These containers may run until then.
+    /// Sets the deadlines of these containers.
     Hold(Ends),
-    /// No container may run for longer.
+    /// Caps all deadlines at this time.
     Shorten(Duration),
 }
 
-/// The watchdog, as an agent sees it.
+/// The agent's handle to the watchdog process.
 #[derive(Debug, Default)]
 pub(crate) struct Watchdog {
     pub(crate) program: PathBuf,
@@ -69,7 +69,7 @@ impl Watchdog {
             told => return told,
         }
         std::fs::remove_file(&self.socket).ok();
-        // The process inherits its socket, so the first order waits for it there.
+        // The watchdog inherits the bound socket, so the first command is queued until it is ready.
         let listener = std::os::unix::net::UnixListener::bind(&self.socket)?;
         let mut child = tokio::process::Command::new(&self.program)
             .arg0("skiff")
@@ -84,11 +84,11 @@ impl Watchdog {
     }
 }
 
-/// The process itself; its standard input is the socket to listen on. If it is told to `stop`, it kills
-/// all containers first: nobody else would.
+/// Entry point of the watchdog process. Its stdin is the listening socket. When `stop` completes, it kills all fenced
+/// containers before exiting, because nothing else would enforce their leases.
 ///
 /// # Errors
-/// If its standard input is no such socket.
+/// Stdin is not a listening Unix socket.
 pub async fn run(stop: impl Future) -> io::Result<()> {
     use std::os::fd::AsFd as _;
     let listener =
@@ -115,7 +115,7 @@ pub async fn run(stop: impl Future) -> io::Result<()> {
 async fn listen(listener: &UnixListener, ends: &watch::Sender<Ends>) {
     loop {
         match listener.accept().await {
-            // The agent repeats an order that was not taken.
+            // Errors are ignored: the agent resends an unacknowledged command.
             Ok((stream, _)) => drop(timeout(ANSWER_MAX, obey(stream, ends)).await),
             Err(_) => sleep(LOOK).await,
         }
@@ -133,7 +133,7 @@ async fn obey(mut stream: UnixStream, ends: &watch::Sender<Ends>) -> io::Result<
     stream.write_u8(0).await
 }
 
-/// Kills what is due. Returns when nothing is left to guard, or the agent's directory is gone.
+/// Kills containers as their deadlines pass. Returns when none are left or the agent's data directory is gone.
 async fn guard(ends: &watch::Sender<Ends>, socket: &Path) {
     let begun = now();
     while (!ends.borrow().is_empty() || now() < begun + LINGER)
@@ -147,9 +147,9 @@ async fn guard(ends: &watch::Sender<Ends>, socket: &Path) {
     }
 }
 
-/// Kills the processes of all containers that are due. Returns whether there were any.
+/// Kills the processes of all containers past their deadline. Returns whether it killed any.
 fn kill(ends: &Ends, now: Duration) -> bool {
-    // Anything shorter than an engine's id would be part of the cgroups of others.
+    // An id shorter than a full Docker id could match unrelated cgroups.
     let due: Vec<&String> = ends
         .iter()
         .filter(|(id, end)| **end <= now && id.len() >= 64)

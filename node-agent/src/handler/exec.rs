@@ -1,4 +1,4 @@
-//! Commands in containers, and whose fault it is when one does not end well.
+//! Runs exec handlers, and attributes each failure to either the container or the runtime.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::{ANSWER_MAX, Answer, HandlerError, Target};
 use crate::chain::Chain;
 use crate::runtime::{ExecOutcome, ExecSpec, RuntimeError};
 
-/// The runtime keeps the time itself, and knows who was late; beyond this it is the runtime.
+/// The runtime enforces the command's timeout itself. If it overruns by this much, the runtime is at fault.
 const SLACK: Duration = Duration::from_secs(5);
 
 /// Runs a command; it succeeds with exit code 0.
@@ -21,7 +21,7 @@ pub(super) async fn run(
     };
     let run = target.runtime.exec(&target.id, &exec);
     let outcome = tokio::time::timeout(limit.saturating_add(SLACK), run).await;
-    let late = |_| HandlerError::Unknown(format!("no answer within {}s", limit.as_secs()));
+    let late = |_| HandlerError::Unknown(format!("no response within {}s", limit.as_secs()));
     match outcome.map_err(late)?.map_err(|error| blame(&error))? {
         ExecOutcome::Exited { code: 0, .. } => Ok(Answer::Good),
         ExecOutcome::Exited { code, output } => {
@@ -41,16 +41,15 @@ pub(super) async fn run(
     }
 }
 
-/// An engine that is away must not cost a container its life; one that says no, because there is
-/// no such command for instance, has looked at the container.
+/// Attributes a runtime error. A Docker outage must not get a container restarted, so it yields `Unknown`. A rejection
+/// by Docker, such as "no such command", counts as a failure of the container.
 fn blame(error: &RuntimeError) -> HandlerError {
     let words = Chain(error).to_string();
     match error {
         RuntimeError::Unreachable { .. }
         | RuntimeError::TimedOut { .. }
         | RuntimeError::Unreadable { .. }
-        // An engine that was restarted meanwhile does not know the command any more; a container
-        // that has ended is seen by the next look.
+        // Either Docker restarted and forgot the exec, or the container exited, which the next pass will see.
         | RuntimeError::Gone { .. } => HandlerError::Unknown(words),
         RuntimeError::Refused { .. }
         | RuntimeError::ImageMissing { .. }

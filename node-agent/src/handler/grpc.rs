@@ -1,5 +1,5 @@
-//! `grpc.health.v1.Health/Check`, the question that gRPC servers answer about their health: one call
-//! over HTTP/2 without TLS, and two messages of a few bytes. Errors read as the kubelet words them.
+//! A minimal client for `grpc.health.v1.Health/Check`: one call over cleartext HTTP/2, with hand-encoded messages.
+//! Error messages match the kubelet's.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use super::{ANSWER_MAX, Answer, USER_AGENT};
 use crate::chain::Chain;
 use crate::percent::decode;
 
-/// The names of gRPC's status codes, in their order.
+/// The names of the gRPC status codes, indexed by code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -45,14 +45,14 @@ const UNIMPLEMENTED: usize = 12;
 const INTERNAL: usize = 13;
 const UNAVAILABLE: usize = 14;
 
-/// The names of a service's states, in the order of `HealthCheckResponse.ServingStatus`.
+/// The names of the `HealthCheckResponse.ServingStatus` values, indexed by value.
 const STATES: [&str; 4] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
 const SERVING: u64 = 1;
 
-/// The server's refusal of a call, or what kept the call from being answered.
+/// A gRPC error: a status from the server, or a transport failure.
 #[derive(Debug, PartialEq, Eq)]
 struct Refusal {
-    /// A place in [`CODES`].
+    /// An index into [`CODES`].
     code: usize,
     message: String,
 }
@@ -64,7 +64,7 @@ impl Refusal {
     }
 }
 
-/// As gRPC's own libraries write it.
+/// Same format as in the official gRPC libraries.
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let code = CODES.get(self.code).unwrap_or(&"Unknown");
@@ -72,10 +72,10 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Asks the server at an address for the health of a service; an empty name means the whole server.
+/// Checks the health of `service` at `address`. An empty name means the whole server.
 ///
 /// # Errors
-/// The words for the event, if the service does not serve or has not said so in time.
+/// The Event message, if the service does not report `SERVING` in time.
 pub(super) async fn check(
     address: SocketAddr,
     service: &str,
@@ -109,7 +109,7 @@ pub(super) async fn check(
     Err(format!("service unhealthy (responded with {shown:?})"))
 }
 
-/// A connection, and the task that drives it for as long as its handle is kept.
+/// Opens an HTTP/2 connection. It stays open until the returned task handle is dropped.
 async fn connect(
     address: SocketAddr,
 ) -> Result<(SendRequest<Full<Bytes>>, AbortOnDropHandle<()>), String> {
@@ -118,12 +118,12 @@ async fn connect(
     let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
         .await
         .map_err(|error| Chain(&error).to_string())?;
-    // What breaks the connection fails the call on it, which tells of it.
+    // A connection error also fails the call, which reports it.
     let driven = tokio::spawn(async move { drop(connection.await) });
     Ok((sender, AbortOnDropHandle::new(driven)))
 }
 
-/// The state that the server gives for a service.
+/// Sends the request and returns the service's serving status.
 async fn call(
     sender: &mut SendRequest<Full<Bytes>>,
     address: SocketAddr,
@@ -144,19 +144,24 @@ async fn call(
     if head.status != StatusCode::OK {
         return Err(no_grpc(head.status));
     }
-    // A refusal has no body, and the verdict stands in its head.
+    // An error response has no body and carries its status in the headers.
     if let Some(verdict) = verdict(&head.headers) {
         verdict?;
     }
     let (message, trailers) = receive(&mut body).await.map_err(broken)?;
     match verdict(&trailers) {
         Some(verdict) => verdict?,
-        None => return Err(Refusal::new(INTERNAL, "the answer ends without a status")),
+        None => {
+            return Err(Refusal::new(
+                INTERNAL,
+                "the response has no grpc-status trailer",
+            ));
+        }
     }
-    answer(&message).ok_or_else(|| Refusal::new(INTERNAL, "the answer cannot be read"))
+    answer(&message).ok_or_else(|| Refusal::new(INTERNAL, "cannot decode the response"))
 }
 
-/// The start of a body, and the trailers behind it.
+/// Reads the whole body. Returns its first `ANSWER_MAX` bytes and the trailers.
 async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error> {
     let (mut message, mut trailers) = (BytesMut::new(), HeaderMap::new());
     while let Some(frame) = body.frame().await {
@@ -171,7 +176,7 @@ async fn receive(body: &mut Incoming) -> Result<(Bytes, HeaderMap), hyper::Error
     Ok((message.freeze(), trailers))
 }
 
-/// The server's verdict on the call, where headers carry it.
+/// The call's result according to the `grpc-status` header, if that is present.
 fn verdict(headers: &HeaderMap) -> Option<Result<(), Refusal>> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let code = text("grpc-status")?.parse().unwrap_or(UNKNOWN);
@@ -182,7 +187,7 @@ fn verdict(headers: &HeaderMap) -> Option<Result<(), Refusal>> {
     })
 }
 
-/// What an answer of a server means that speaks HTTP, but not gRPC: gRPC's own table.
+/// Maps the HTTP status of a non-gRPC response to a gRPC code, following the gRPC specification.
 fn no_grpc(status: StatusCode) -> Refusal {
     let code = match status.as_u16() {
         400 => INTERNAL,
@@ -194,7 +199,7 @@ fn no_grpc(status: StatusCode) -> Refusal {
     Refusal::new(code, format_args!("{words}: {status}"))
 }
 
-/// A `HealthCheckRequest` behind its length: field 1 is the service's name.
+/// Encodes a length-prefixed `HealthCheckRequest`. Field 1 is the service name.
 fn question(service: &str) -> Bytes {
     let mut message = BytesMut::new();
     if !service.is_empty() {
@@ -216,8 +221,8 @@ fn question(service: &str) -> Bytes {
     framed.freeze()
 }
 
-/// The state in a `HealthCheckResponse` behind its length: field 1, which is left out where it is 0.
-/// Fields that the protocol may get later are skipped.
+/// Decodes the status from a length-prefixed `HealthCheckResponse`. It is field 1, which is omitted when 0. Unknown
+/// fields are skipped.
 fn answer(framed: &[u8]) -> Option<u64> {
     let mut message = framed;
     let is_plain = message.try_get_u8().ok()? == 0;

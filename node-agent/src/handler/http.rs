@@ -1,4 +1,4 @@
-//! A GET on a container. Redirects are followed on the same host, as the kubelet does: another host
+//! The HTTP GET handler. Like the kubelet, it follows redirects only on the same host, because another host's response
 //! says nothing about the container.
 
 use std::sync::Arc;
@@ -16,37 +16,37 @@ use super::{ANSWER_MAX, Answer, Target, USER_AGENT, dial};
 use crate::chain::Chain;
 use crate::https;
 
-/// Requests that one GET may come to; more are a circle. Kubernetes'.
+/// Maximum number of requests per GET, as in Kubernetes. Stops redirect loops.
 const REQUESTS_MAX: usize = 10;
 
-/// What to ask for.
+/// The parameters of an HTTP GET handler.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Get {
-    /// Use TLS, with whatever certificate the container shows.
+    /// Whether to use TLS. The container's certificate is not verified.
     pub tls: bool,
-    /// Another host than the pod's address.
+    /// The host to connect to; defaults to the pod's IP address.
     pub host: Option<String>,
-    /// Its port.
+    /// The port to connect to.
     pub port: u16,
     /// Path and query.
     pub path: String,
-    /// More headers.
+    /// Additional request headers.
     pub headers: Vec<(String, String)>,
-    /// Which answers are a success.
+    /// Which responses count as success.
     pub wanted: Wanted,
 }
 
-/// Which answers to a GET are a success.
+/// Which HTTP responses count as success.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Those with a status from 200 to 399: for probes.
+    /// Status 200 to 399. Used for probes.
     Healthy,
-    /// All: a hook has been told, whatever it says to that.
+    /// Any status. Used for hooks, which only need to be delivered.
     Any,
 }
 
 impl Get {
-    /// Asks, and follows where that leads.
+    /// Sends the request and follows redirects.
     pub(super) async fn run(&self, target: &Target) -> Result<Answer, String> {
         let first = self.url(target)?;
         let mut headers = self.headers.clone();
@@ -61,7 +61,7 @@ impl Get {
                 return self.judge(&answer);
             }
             if next.is_absolute {
-                // It names the host that it wants to be asked for.
+                // An absolute redirect specifies its own host, so drop the custom `Host` header.
                 headers.retain(|(name, _)| !name.eq_ignore_ascii_case(HOST.as_str()));
             }
             url = next.url;
@@ -94,14 +94,14 @@ impl Get {
     }
 }
 
-/// Where an answer sends the client.
+/// The target of a redirect.
 struct Redirect {
     url: Url,
-    /// It was given with its host.
+    /// Whether `Location` was an absolute URL.
     is_absolute: bool,
 }
 
-/// The redirect in an answer, if it is one that can be followed.
+/// The redirect in a response, if it has one that can be followed.
 fn redirect(from: &Url, answer: &Response<Bytes>) -> Result<Option<Redirect>, String> {
     let is_followed = matches!(answer.status().as_u16(), 301..=303 | 307 | 308);
     let Some(location) = answer.headers().get(LOCATION).filter(|_| is_followed) else {
@@ -116,7 +116,7 @@ fn redirect(from: &Url, answer: &Response<Bytes>) -> Result<Option<Redirect>, St
     }))
 }
 
-/// One request on one connection.
+/// Sends one request on a new connection.
 async fn exchange(url: &Url, headers: &[(String, String)]) -> Result<Response<Bytes>, String> {
     let host = url.host_str().unwrap_or_default();
     let port = url.port_or_known_default().unwrap_or_default();

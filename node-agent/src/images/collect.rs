@@ -1,4 +1,4 @@
-//! Decides which image is removed next when the disk fills. Pure.
+//! Selects the next image to remove when the disk is filling up. Pure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,29 +9,29 @@ use skiff_api::image::ImageName;
 
 use crate::runtime::{Disk, ImageSummary};
 
-/// A younger image that somebody else has brought may be one that a container is about to be made of.
-/// Kubernetes'.
+/// Minimum age of an image before removal, as in Kubernetes. Another program may have just pulled it for a new
+/// container.
 const AGE_MIN: Duration = Duration::from_secs(120);
 
-/// An image that somebody would miss goes no further below the upper threshold than this, in percent of the disk.
+/// Before a pull, the high threshold is lowered by at most this many percentage points.
 const MARGIN_MAX: u64 = 10;
 
-/// Images that `skiff image load` has brought have this name as well, with a number as its tag.
+/// An additional repository name, with a numeric tag, that marks images imported by `skiff image load`.
 pub const LOADED: &str = "skiff.io/loaded";
 
-/// How much of the disk may be taken, in percent.
+/// Disk usage thresholds, in percent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
-    /// From here on images are removed that are not in use; 100 is for never.
+    /// Usage at which removal of unused images starts; 100 disables it.
     pub high: u64,
-    /// Down to this. Below it nothing is ever removed.
+    /// Usage at which removal stops.
     pub low: u64,
-    /// With less than this free the node is under pressure, and gets no more pods; 0 is for never.
+    /// Free space below which the node reports disk pressure and gets no new pods; 0 disables it.
     pub free_min: u64,
 }
 
-/// Images as in Kubernetes. There, 15 % of free disk is too little already; many a machine with a large
-/// disk has less for years.
+/// `high` and `low` match Kubernetes. `free_min` is lower than its 15%, because many machines with large disks run with
+/// less free space for years.
 impl Default for Thresholds {
     fn default() -> Self {
         Self {
@@ -42,33 +42,33 @@ impl Default for Thresholds {
     }
 }
 
-/// Why it is looked at the images.
+/// What triggered a garbage collection check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// Time has passed.
+    /// The periodic timer.
     Routine,
-    /// An image is about to be fetched, which will need room.
+    /// An image is about to be pulled and needs space.
     Pull,
 }
 
 impl Thresholds {
-    /// Never removes anything and never complains: for a machine that is somebody's own.
+    /// Disables image removal and disk pressure. Meant for a developer's own machine.
     pub const OFF: Self = Self {
         high: 100,
         low: 100,
         free_min: 0,
     };
 
-    /// The same with room for one more image that is as large as the others are on average. An Engine
-    /// writes it twice: as it comes, and unpacked.
+    /// Lowers the thresholds to leave space for one more image of average size. The size counts twice, because Docker
+    /// stores both the download and the unpacked layers.
     pub(super) fn for_one_more(self, disk: &Disk, images: &[ImageSummary]) -> Self {
         let sizes: u64 = images.iter().map(|image| image.size_bytes).sum();
         let mean = sizes.checked_div(images.len() as u64).unwrap_or_default();
         let percent = mean.saturating_mul(200).checked_div(disk.total_bytes);
         let low = self.high.saturating_sub(percent.unwrap_or_default() + 1);
-        // A few very large ones are no reason to remove everything.
+        // Clamp, so that a few very large images do not cause everything to be removed.
         let low = low.clamp(self.low / 2, self.low);
-        // Images that somebody would miss make room as well, if the next one would lead beyond the upper threshold.
+        // Also lower `high`, so that even preferred images are removed if the pull would exceed the high threshold.
         let high = match self.high {
             100 => 100,
             high => high
@@ -78,62 +78,62 @@ impl Thresholds {
         Self { high, low, ..self }
     }
 
-    /// Whether images have to go.
+    /// Whether disk usage is high enough to remove images.
     #[must_use]
     pub fn is_due(&self, disk: &Disk, occasion: Occasion) -> bool {
         let most = match occasion {
             Occasion::Routine => self.high,
-            // What comes must not lead beyond the upper one.
+            // Before a pull, start at the low threshold, so that the new image does not exceed the high one.
             Occasion::Pull => self.low + 1,
         };
         self.high < 100 && disk.used_percent() >= most
     }
 }
 
-/// An image on this machine.
+/// A local image with its usage history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stored {
-    /// Its id, names and size.
+    /// The image's id, names and size.
     pub image: ImageSummary,
-    /// Since when the agent knows it; zero if it was here before the agent.
+    /// When the agent first saw the image; zero if it predates the agent.
     pub seen: Millis,
-    /// When a container was last made of it; zero if the agent has never seen one.
+    /// When the image was last seen in use by a container; zero if never.
     pub used: Millis,
-    /// Who would miss it.
+    /// How important it is to keep the image.
     pub need: Need,
 }
 
-/// Who would miss an image.
+/// How important it is to keep an image, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
-    /// Nobody: it can be fetched again.
+    /// Unneeded: the image can be pulled again or has been superseded.
     Nobody,
-    /// A workload that is rolled back, or whoever has loaded it by hand.
+    /// Kept if possible: a rollback may need the image, or a user loaded it manually.
     Somebody,
-    /// A container or pod of this machine has it, or nobody could bring it back.
+    /// Never removed: a container or pod on this machine uses the image, or it could not be restored.
     Everybody,
 }
 
-/// What is known of the use of images.
+/// The images that are currently referenced.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Uses {
-    /// The ids of those that containers are made of, whoever's.
+    /// Ids of the images used by any container, including containers that Skiff does not manage.
     pub by_containers: BTreeSet<Arc<str>>,
-    /// The canonical names of those that the node's pods ask for.
+    /// Canonical names of the images in the specs of the node's pods.
     pub by_pods: BTreeSet<String>,
-    /// The names of those that workloads may go back to.
+    /// Names of the images that workloads may roll back to.
     pub by_workloads: BTreeSet<String>,
 }
 
 impl Uses {
-    /// Who would miss an image.
+    /// Classifies how important it is to keep `image`.
     #[must_use]
     pub(super) fn need(&self, image: &ImageSummary) -> Need {
         let names = || image.names.iter().map(|name| ImageName::parse(name));
         let is_loaded = names().any(|name| name.name == LOADED);
-        // A registry has only those whose digest it has told.
+        // Only an image with a registry digest is known to exist in a registry.
         let is_elsewhere = names().any(|name| name.digest.is_some());
-        // Its name belongs to a newer one.
+        // A loaded image whose original name has moved to a newer image.
         let is_replaced = is_loaded && names().all(|name| name.name == LOADED);
         if self.by_containers.contains(&image.id)
             || names().any(|name| self.by_pods.contains(&name.canonical()))
@@ -153,8 +153,8 @@ impl Uses {
     }
 }
 
-/// The image that goes next, if any has to: the one that was not used for the longest time. Those that
-/// somebody would miss go last, and only while the disk is fuller than it may ever be.
+/// The least recently used image that should be removed, if any. Preferred images go last, and only while usage is at
+/// or above the high threshold.
 #[must_use]
 pub(super) fn next<'a>(
     images: &'a [Stored],

@@ -1,4 +1,4 @@
-//! Keeps the disk from filling with images that nobody uses, and knows when it is full all the same.
+//! Garbage-collects unused images, and reports disk pressure when the disk is nearly full anyway.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -17,43 +17,42 @@ use crate::runtime::{Disk, Runtime, RuntimeError, Stock};
 use crate::servers::Servers;
 use crate::work::Clock;
 
-/// Between two looks at the disk and at who uses which image.
+/// Interval between checks of disk usage and image use.
 const LOOK: Duration = Duration::from_secs(30);
 
-/// Pulls that ask for room at once; further ones wait to ask.
+/// Capacity of the queue of requests for disk space. Further pulls wait to enqueue.
 const ASKS: usize = 64;
 
-/// Names of images under way that are remembered: more than a node has pods.
+/// Maximum number of in-progress pulls to remember; more than a node has pods.
 const FETCHED_MAX: usize = 1024;
 
-/// A pull waits no longer for room: the Engine may have some after all.
+/// How long a pull waits for space to be freed. It then proceeds, since it may fit anyway.
 const ROOM_MAX: Duration = Duration::from_secs(60);
 
-/// For how long a node stays under pressure when its disk has room again. Kubernetes': pods would come
-/// and go with each image.
+/// How long disk pressure persists after space is available again, as in Kubernetes. Prevents flapping with each image.
 const RELIEF: Duration = Duration::from_secs(300);
 
-/// Where pulls ask for room. Cheap to clone.
+/// Lets a pull request disk space. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Room(mpsc::Sender<Ask>);
 
-/// A pull asks for room.
+/// A request to free disk space before a pull.
 #[derive(Debug)]
 struct Ask {
-    /// The canonical name of the image that comes.
+    /// The canonical name of the image to be pulled.
     image: String,
-    /// Told when there is room.
+    /// Signalled when garbage collection has finished.
     reply: oneshot::Sender<()>,
 }
 
 impl Room {
-    /// Waits until unused images have made room for this one, or there are no more of them.
+    /// Waits until enough unused images have been removed to fit `image`, or no more can be removed.
     pub async fn make(&self, image: &str) {
         let (reply, made) = oneshot::channel();
         let image = ImageName::parse(image).canonical();
         let ask = async {
             if self.0.send(Ask { image, reply }).await.is_ok() {
-                // An answer that never comes is as good as one: the pull will tell.
+                // Proceed even without a reply: the pull reports a full disk itself.
                 made.await.ok();
             }
         };
@@ -61,45 +60,45 @@ impl Room {
     }
 }
 
-/// What the keeper works with.
+/// The dependencies of [`ImageKeeper`].
 pub struct Means {
-    /// Where the images are.
+    /// The runtime that stores the images.
     pub runtime: Arc<dyn Runtime>,
-    /// Who knows what workloads may go back to.
+    /// Reports which images workloads may roll back to.
     pub servers: Arc<dyn Servers>,
     /// The node's pods.
     pub desired: watch::Receiver<Desired>,
-    /// How full the disk may be.
+    /// The disk usage thresholds.
     pub limits: Thresholds,
-    /// Where volumes are, which may be another disk.
+    /// The directory of the volumes, which may be on a different disk than the images.
     pub data_dir: PathBuf,
-    /// The machine's clock.
+    /// The wall clock.
     pub clock: Clock,
 }
 
-/// When an image was noticed, and when a container was last seen that is made of it.
+/// When an image was first seen, and when it was last seen in use by a container.
 #[derive(Clone, Copy, Debug)]
 struct Memory {
     seen: Millis,
     used: Millis,
 }
 
-/// The one who removes images.
+/// The task that garbage-collects images and detects disk pressure.
 pub struct ImageKeeper {
     means: Means,
     asks: mpsc::Receiver<Ask>,
     pressure: watch::Sender<bool>,
     known: BTreeMap<Arc<str>, Memory>,
-    /// The canonical names of images that pods fetch, until they are here.
+    /// Canonical names of the images being pulled for pods, until they appear locally.
     fetched: BTreeSet<String>,
-    /// Whether it has looked at the images before: those of the first look may be old.
+    /// Whether images have been listed before. Those in the first listing are assumed to be old.
     began: bool,
-    /// When the disk was last too full.
+    /// When free space was last below the minimum.
     short: Option<Instant>,
 }
 
 impl ImageKeeper {
-    /// The keeper, where to ask it for room, and whether the disk is too full.
+    /// Returns the task, a handle for requesting disk space, and the disk pressure state.
     #[must_use]
     pub fn new(means: Means) -> (Self, Room, watch::Receiver<bool>) {
         let (room, asks) = mpsc::channel(ASKS);
@@ -116,7 +115,7 @@ impl ImageKeeper {
         (keeper, Room(room), shown)
     }
 
-    /// Runs until nobody can ask for room any more.
+    /// Runs until all [`Room`] handles are dropped.
     pub async fn run(mut self) {
         let mut look = tokio::time::interval(LOOK);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -134,15 +133,15 @@ impl ImageKeeper {
             if self.means.limits != Thresholds::OFF
                 && let Err(error) = self.look(occasion).await
             {
-                tracing::debug!(error = %Chain(&error), "cannot look after the images; will retry");
+                tracing::debug!(error = %Chain(&error), "image garbage collection failed; will retry");
             }
-            // Whoever asked may have gone on.
+            // The requester may have timed out.
             reply.map(|reply| reply.send(()).ok());
         }
     }
 
     fn note(&mut self, image: String) {
-        // Names that never come are of pulls that failed.
+        // Failed pulls leave their names behind, so cap the set.
         if self.fetched.len() >= FETCHED_MAX {
             self.fetched.clear();
         }
@@ -164,7 +163,7 @@ impl ImageKeeper {
         Ok(())
     }
 
-    /// Notes which images there are and which of them are in use.
+    /// Updates the first-seen and last-used times of the local images.
     fn remember(&mut self, stock: &Stock) {
         let now = (self.means.clock)();
         let seen = if self.began { now } else { Millis(0) };
@@ -181,7 +180,7 @@ impl ImageKeeper {
                 used: Millis(0),
             });
             if is_fetched {
-                // Its pod keeps it for as long as it is needed, so its age does not matter.
+                // The pod protects the image while it needs it, so the minimum age does not apply.
                 known.seen = Millis(0);
             }
             if is_fetched || stock.used.contains(id) {
@@ -190,7 +189,7 @@ impl ImageKeeper {
         }
     }
 
-    /// Removes images one by one until there is room, or none of them may go.
+    /// Removes images one at a time until usage is low enough or no more can be removed.
     async fn collect(
         &self,
         stock: Stock,
@@ -200,7 +199,7 @@ impl ImageKeeper {
         let Means { runtime, clock, .. } = &self.means;
         let desired = self.means.desired.borrow().clone();
         if !desired.synced {
-            // Nobody has said yet which pods this node has.
+            // The pod list has not arrived yet, so it is unknown which images are needed.
             return Ok(disk);
         }
         let uses = self.uses(&stock, &desired).await;
@@ -220,11 +219,11 @@ impl ImageKeeper {
             match runtime.remove_image(&image).await {
                 Ok(()) => {
                     let (names, bytes) = (image.names.join(", "), image.size_bytes);
-                    tracing::info!(names, bytes, "removed an unused image: the disk is filling");
+                    tracing::info!(names, bytes, "removed an unused image to free disk space");
                 }
-                // A container was made of it a moment ago.
+                // A container was just created from the image.
                 Err(RuntimeError::Refused { message, .. }) => {
-                    tracing::debug!(id = %image.id, message, "an image stays");
+                    tracing::debug!(id = %image.id, message, "Docker refused to remove an image");
                 }
                 Err(error) => return Err(error),
             }
@@ -251,9 +250,9 @@ impl ImageKeeper {
         let names: Vec<String> = unused.flat_map(|image| image.names.clone()).collect();
         let by_workloads = match self.means.servers.needed_images(&names).await {
             Ok(needed) => needed,
-            // While nobody knows, each of them may be needed.
+            // Without a response, assume that all of them are needed.
             Err(error) => {
-                tracing::debug!(error = %Chain(&error), "nobody says which images are needed");
+                tracing::debug!(error = %Chain(&error), "cannot fetch the list of images that workloads need");
                 names.into_iter().collect()
             }
         };
@@ -264,7 +263,7 @@ impl ImageKeeper {
         }
     }
 
-    /// Says whether the node is under pressure: its disks are too full, or were until lately.
+    /// Updates the disk pressure state: on if either disk is nearly full, or was within `RELIEF`.
     fn judge(&mut self, images: &Disk) {
         let volumes = Disk::of(&self.means.data_dir).unwrap_or_default();
         let free = images.free_percent().min(volumes.free_percent());
@@ -277,7 +276,7 @@ impl ImageKeeper {
             if is_short && !*known {
                 tracing::warn!(
                     free_percent = free,
-                    "the disk is nearly full; no more pods come"
+                    "the disk is nearly full; no new pods are scheduled on this node"
                 );
             }
             std::mem::replace(known, is_short) != is_short

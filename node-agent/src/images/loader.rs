@@ -1,4 +1,4 @@
-//! Takes in images that people send to the node, and lets the pods go on that wait for them.
+//! Imports image archives that users upload to the node, and retries the pods that were waiting for an image.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -7,22 +7,22 @@ use tokio::sync::Notify;
 use crate::memory::Failures;
 use crate::runtime::{Archive, Runtime, RuntimeError};
 
-/// Where archives of images go.
+/// Imports image archives.
 #[derive(Clone)]
 pub struct Loader {
-    /// Where the images are kept.
+    /// The runtime that stores the images.
     pub runtime: Arc<dyn Runtime>,
-    /// Starts that failed, some of them for want of an image.
+    /// Failed starts. Those caused by a missing image are cleared after an import.
     pub failures: Arc<Mutex<Failures>>,
-    /// Notified when something may have changed.
+    /// Wakes the reconciler.
     pub wake: Arc<Notify>,
 }
 
 impl Loader {
-    /// Takes in an archive, and returns the names of its images.
+    /// Imports an archive and returns the names of its images.
     ///
     /// # Errors
-    /// [`RuntimeError`] if the archive breaks off or holds no image, or the engine does not take it.
+    /// [`RuntimeError`] if the archive is truncated, contains no image, or is rejected by Docker.
     pub async fn load(&self, archive: Archive) -> Result<Vec<String>, RuntimeError> {
         let names = self.runtime.load_images(archive).await?;
         tracing::info!(images = names.join(", "), "loaded");

@@ -1,5 +1,5 @@
-//! Chooses the logins for an image from the pull secrets of its pod, as Kubernetes reads them
-//! ("Interpretation of config.json"). Pure.
+//! Selects registry credentials for an image from its pod's pull secrets, following Kubernetes' rules ("Interpretation
+//! of config.json"). Pure.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -13,25 +13,25 @@ use skiff_api::image::{self, ImageName};
 use crate::refs::Data;
 use crate::runtime::Credentials;
 
-/// Logins that are tried for one pull. Each try takes as long as the registry wants.
+/// Maximum number of logins to try for one pull, since each attempt can be slow.
 const TRIES_MAX: usize = 16;
 
-/// Some tools write `auth` without the padding at its end.
+/// Accepts missing padding, because some tools write `auth` without it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// A login that fits an image.
+/// Registry credentials that match an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
-    /// What the registry gets to see.
+    /// The credentials to send to the registry.
     pub credentials: Credentials,
-    /// The name of the secret that it comes from.
+    /// The name of the Secret that holds them.
     pub secret: String,
 }
 
-/// For people, so without user name and password: some registries take a token as either.
+/// Omits the user name as well as the password, because some registries accept a token in either.
 impl fmt::Display for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let server = &self.credentials.server;
@@ -39,9 +39,9 @@ impl fmt::Display for Login {
     }
 }
 
-/// All logins that fit an image, the most exact first: those of a whole host name before those with
-/// wildcards, those of a longer path before those of a shorter one. `secrets` are names and contents of
-/// type `kubernetes.io/dockerconfigjson` or `kubernetes.io/dockercfg`; what is neither has no login.
+/// All logins that match an image, most specific first: exact hosts before wildcards, then longer paths before shorter
+/// ones. `secrets` yields names and contents. Secrets other than `kubernetes.io/dockerconfigjson` and
+/// `kubernetes.io/dockercfg` are ignored.
 #[must_use]
 pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)>) -> Vec<Login> {
     let image = ImageName::parse(image);
@@ -72,21 +72,21 @@ pub fn logins<'a>(image: &str, secrets: impl Iterator<Item = (&'a str, &'a Data)
             ));
         }
     }
-    // Stable: equally exact ones stay in the order of the pod's secrets.
+    // The sort is stable, so equally specific logins keep the order of the pod's secrets.
     found.sort_by_key(|(exactness, _)| Reverse(*exactness));
     found.truncate(TRIES_MAX);
     found.into_iter().map(|(_, login)| login).collect()
 }
 
-/// Why an image could not be fetched: what was said to each login that was tried, if there was one.
-/// Says also if the pod has pull secrets and none of them is for this image.
+/// Formats the message for a failed pull, with the registry's error for each login tried. Also mentions if the pod has
+/// pull secrets but none matches the image.
 #[must_use]
 pub fn refusal(image: &str, tries: &[(Option<&Login>, String)], has_secrets: bool) -> String {
     let words = tries.iter().map(|(login, message)| match login {
         Some(login) => format!("{message} (with {login})"),
         None if has_secrets => {
             let registry = ImageName::parse(image).registry();
-            format!("{message} (without a login: no pull secret of the pod has one for this image of {registry})")
+            format!("{message} (pulled anonymously: none of the pod's pull secrets has a login for this image on {registry})")
         }
         None => message.clone(),
     });
@@ -111,18 +111,17 @@ fn login(entry: &Value) -> Option<(String, String)> {
     Some((username.to_owned(), password.to_owned()))
 }
 
-/// How exactly a login's place names an image: a host without wildcards, then the path's length.
+/// How specifically a login matches an image: whether its host has no wildcards, then its path length.
 type Exactness = (bool, usize);
 
-/// What a login is for: a host, in whose parts `*` may stand for any letters, and the beginning of a
-/// path.
+/// The scope of a login: a host, whose labels may contain `*` wildcards, and a path prefix.
 struct Place<'a> {
     host: &'a str,
     path: &'a str,
 }
 
 impl<'a> Place<'a> {
-    /// Reads the key of a login. Docker writes its own registry as `https://index.docker.io/v1/`.
+    /// Parses a key of `auths`. Docker Hub's key is `https://index.docker.io/v1/`.
     fn parse(server: &'a str) -> Self {
         let bare = server
             .trim_start_matches("https://")
@@ -137,7 +136,7 @@ impl<'a> Place<'a> {
         Self { host, path }
     }
 
-    /// How exactly this names the image's place; none if the image is somewhere else.
+    /// How specifically this scope matches the image; `None` if it does not match.
     fn exactness(&self, image: &ImageName<'_>) -> Option<Exactness> {
         let fits =
             is_host(self.host, image.registry()) && image.repository().starts_with(self.path);
@@ -145,7 +144,7 @@ impl<'a> Place<'a> {
     }
 }
 
-/// Whether a pattern means a host: part by part, with the same port.
+/// Whether a host matches a pattern, label by label and with the same port.
 fn is_host(pattern: &str, host: &str) -> bool {
     let split = |text| str::split_once(text, ':').unwrap_or((text, ""));
     let ((pattern, wanted), (host, port)) = (split(pattern), split(host));
@@ -157,7 +156,7 @@ fn is_host(pattern: &str, host: &str) -> bool {
             .all(|(pattern, part)| is_part(pattern, part))
 }
 
-/// Whether a pattern with any number of `*` means a part of a host's name.
+/// Whether one label of a host name matches a pattern with any number of `*` wildcards.
 fn is_part(pattern: &str, part: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else {
         return pattern == part;

@@ -1,5 +1,4 @@
-//! How many images are fetched at a time: so many from each registry, so that one that hangs holds up
-//! only its own.
+//! Limits concurrent image pulls. The limit is per registry, so a hung registry does not block pulls from others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,26 +6,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 use skiff_api::image::ImageName;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Pulls from one registry at once. An Engine downloads three layers at a time; with more pulls than
-/// that it has something to do while a layer is unpacked. There are never more pulls in all than the
-/// node has pods, which fetch their images one by one.
+/// Maximum concurrent pulls per registry. Docker downloads three layers at a time; a few more pulls keep it busy while
+/// layers are unpacked. Each pod pulls one image at a time, so the pod count limits the total.
 const EACH_MAX: usize = 5;
 
-/// Places for pulls, by registry.
+/// A semaphore of pull slots for each registry.
 #[derive(Debug, Default)]
 pub struct Pulls(Mutex<BTreeMap<String, Arc<Semaphore>>>);
 
 impl Pulls {
-    /// Waits for a place to fetch an image. It is free again when the answer is dropped.
+    /// Waits for a pull slot at the image's registry. Dropping the permit releases the slot.
     pub async fn place(&self, image: &str) -> Option<OwnedSemaphorePermit> {
         let places = self.of(ImageName::parse(image).registry());
-        // The semaphores are never closed, so there is always an answer.
+        // The semaphores are never closed, so this is always `Some`.
         places.acquire_owned().await.ok()
     }
 
     fn of(&self, registry: &str) -> Arc<Semaphore> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Whoever holds or awaits a place holds its semaphore: the others are not in use.
+        // Drop unused semaphores. Every task that holds or awaits a slot has a reference to its semaphore.
         all.retain(|_, places| Arc::strong_count(places) > 1);
         let places = all.entry(registry.to_owned());
         let places = places.or_insert_with(|| Arc::new(Semaphore::new(EACH_MAX)));

@@ -1,5 +1,5 @@
 //! A state file: a header line with format, cluster and checksum, then the state as JSON. It is replaced by a rename
-//! and never synced: a file that a power cut has damaged fails its checksum and is ignored.
+//! and never fsynced; a file damaged by a power loss fails its checksum and is ignored.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
@@ -31,23 +31,23 @@ struct Header {
 /// Why a file is ignored.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unusable {
-    #[error("it cannot be read: {0}")]
+    #[error("cannot read the file: {0}")]
     Read(io::Error),
-    #[error("it is damaged")]
+    #[error("the file is damaged")]
     Damaged,
-    #[error("it has format {0}, and this version reads format {FORMAT}")]
+    #[error("the file has format {0}, but this version reads format {FORMAT}")]
     Format(u32),
-    #[error("it belongs to cluster {0}")]
+    #[error("the file belongs to cluster {0}")]
     Cluster(String),
 }
 
 impl StateFile {
-    /// The state in the file. Logs whether it is used.
+    /// Loads the state, and logs whether it is used or ignored.
     pub(super) async fn load<T: DeserializeOwned + Send + 'static>(&self) -> Option<T> {
         let (file, path) = (self.clone(), self.path.display());
         let read = spawn_blocking(move || file.read()).await.ok()?;
         match &read {
-            Ok(_) => tracing::info!(%path, "no server has answered yet; serving the last state"),
+            Ok(_) => tracing::info!(%path, "no server has responded yet; serving the last state"),
             Err(why) => tracing::warn!(%path, %why, "ignoring the last state"),
         }
         read.ok()
@@ -84,9 +84,9 @@ impl StateFile {
         })?;
         header.push(b'\n');
         if let Some(dir) = self.path.parent().filter(|dir| !dir.is_dir()) {
-            // Not recursive: a data directory that was removed must not come back.
+            // Not recursive, so that a deleted data directory is not recreated.
             DirBuilder::new().mode(0o700).create(dir).or_else(|error| {
-                // The writer of the other file may have been first.
+                // The writer of the other state file may have just created it.
                 if dir.is_dir() { Ok(()) } else { Err(error) }
             })?;
         }

@@ -61,7 +61,7 @@ async fn a_missing_damaged_or_foreign_file_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
     let file = LastState::new(dir.path(), "ours").network;
     let why = || file.read::<String>().unwrap_err().to_string();
-    assert!(why().contains("cannot be read"));
+    assert!(why().contains("cannot read the file"));
     file.store("good").await.unwrap();
     let good = fs::read_to_string(&file.path).unwrap();
     for (text, expected) in [

@@ -1,4 +1,4 @@
-//! Looks for everything that agents have made on this machine.
+//! Scans this machine for resources that agents have created.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,30 +9,30 @@ use crate::agent;
 use crate::runtime::docker::Left;
 use crate::runtime::{RuntimeError, Step};
 
-/// Why nobody can tell what is on this machine, or whose it is.
+/// Why the scan cannot determine which resources exist or which agent owns them.
 #[derive(Debug, thiserror::Error)]
 pub enum LookError {
-    /// An Engine does not say.
-    #[error("ask the Docker Engine at {host}")]
+    /// A Docker daemon cannot be queried.
+    #[error("cannot query Docker at {host}")]
     Engine {
-        /// Which Engine.
+        /// The daemon's address.
         host: String,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: RuntimeError,
     },
-    /// The packet rules cannot be listed.
-    #[error("list the packet rules")]
+    /// The nftables tables cannot be listed.
+    #[error("cannot list the nftables rules")]
     Rules(#[source] skiff_network::rules::Failed),
-    /// An agent that has written no note: its traces would look like those of one that is gone.
+    /// A running agent has no record, so its resources would look abandoned.
     #[error(
-        "an agent runs here (process {0}) that does not say what it uses: of an older version, just \
-         starting, or not run by root; stop it, or start it with this version"
+        "a running agent (process {0}) has not recorded which resources it uses: it is an older version, \
+             is still starting, or does not run as root; stop it, or restart it with this version"
     )]
     Silent(u32),
 }
 
-/// Makes sure that no agent runs here of which there is no note.
+/// Checks that every agent running on this machine has a record.
 ///
 /// # Errors
 /// [`LookError::Silent`].
@@ -44,11 +44,11 @@ pub fn all_are_known() -> Result<(), LookError> {
     silent.map_or(Ok(()), |pid| Err(LookError::Silent(pid)))
 }
 
-/// Everything that agents have made on this machine: on the Engine of that address, and on those that
-/// agents' notes name.
+/// Lists the resources of all agents on this machine. Queries the Docker daemon at `docker_host` and every daemon named
+/// in an agent's record.
 ///
 /// # Errors
-/// [`LookError`] if something may be overlooked.
+/// [`LookError`] if the result could be incomplete.
 pub async fn look(docker_host: &str) -> Result<Vec<Traces>, LookError> {
     let notes: Vec<_> = note::all()
         .into_iter()
@@ -65,15 +65,12 @@ pub async fn look(docker_host: &str) -> Result<Vec<Traces>, LookError> {
         };
         match Left::connect(host) {
             Ok(engine) => made.extend(engine.made().await.map_err(failed)?),
-            // No socket, no Engine: what it had is found when it is back, by its labels.
+            // No socket means that Docker is not running. A later scan finds its resources by their labels.
             Err(RuntimeError::Unreachable {
                 step: Step::Connect,
                 ..
             }) => {
-                tracing::warn!(
-                    host,
-                    "there is no Docker Engine; its containers are not looked at"
-                );
+                tracing::warn!(host, "Docker is not running; skipping its containers");
             }
             Err(error) => return Err(failed(error)),
         }

@@ -1,6 +1,5 @@
-//! The notes of the agents of a machine, a file for each in `/run/skiff`. A note says who uses what
-//! while the agent runs, and whose it was afterwards. A reboot takes the notes away, and with them
-//! all that they say of the kernel.
+//! Agent records: one file per agent in `/run/skiff`. A record identifies an agent's resources, both while it runs and
+//! after it exits. A reboot clears the records together with the kernel state that they describe.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -13,47 +12,47 @@ use super::Whose;
 use super::process::Process;
 use crate::network::Settings;
 
-/// Where the notes are.
+/// The directory of the records.
 pub const FOLDER: &str = "/run/skiff";
 
-/// Letters of a note's name before its ending: file systems take 255 bytes.
+/// Maximum length of a record's file name without the extension. File systems allow 255 bytes.
 const NAME_MAX: usize = 240;
 
-/// What an agent says of itself to the machine.
+/// An agent's record on its machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Note {
-    /// Which agent.
+    /// The agent that the record describes.
     #[serde(flatten)]
     pub whose: Whose,
-    /// The process that it runs in, or ran in last.
+    /// The agent's current or most recent process.
     #[serde(flatten)]
     pub process: Process,
-    /// Its data directory, an absolute path.
+    /// The absolute path of the agent's data directory.
     pub data_dir: PathBuf,
-    /// The Engine that it uses.
+    /// The address of the agent's Docker daemon.
     pub docker_host: String,
-    /// The network namespace that its rules and routes are in, by the kernel's number.
+    /// The inode number of the network namespace that holds the agent's rules and routes.
     pub namespace: u64,
-    /// Its containers and everything else are to end with the process: those of a `skiff dev`.
+    /// Whether the agent's resources should be removed when its process exits. True for `skiff dev`.
     pub ends_with_process: bool,
-    /// The addresses of its cluster, once they are known.
+    /// The cluster's address ranges, once they are known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ranges: Option<Ranges>,
 }
 
-/// The addresses of a cluster, as `10.42.0.0/16`.
+/// A cluster's address ranges in CIDR notation, such as `10.42.0.0/16`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ranges {
-    /// Of its pods.
+    /// The pod range.
     pub pods: String,
-    /// Of its services.
+    /// The Service range.
     pub services: String,
 }
 
 impl Note {
-    /// The note of an agent in this process. What an earlier note says of its cluster's addresses, which
-    /// never change, is kept: rules and routes are there from before.
+    /// Creates the record of the agent in this process. Keeps the address ranges of an earlier record: they never
+    /// change, and the rules and routes for them still exist.
     #[must_use]
     pub fn own(whose: Whose, data_dir: &Path, docker_host: &str) -> Self {
         let earlier = all().into_iter().find(|note| note.whose == whose);
@@ -68,17 +67,17 @@ impl Note {
         }
     }
 
-    /// Writes the note, in place of an earlier one of the same agent.
+    /// Writes the record, replacing any earlier one of the same agent.
     ///
     /// # Errors
-    /// The folder cannot be made or written; only root can.
+    /// The directory cannot be created or written, which requires root.
     pub fn write(&self) -> io::Result<()> {
         self.write_to(Path::new(FOLDER))
     }
 
     fn write_to(&self, folder: &Path) -> io::Result<()> {
         fs::create_dir_all(folder)?;
-        // Who may ask the Engine may not be root, and must see what is in use.
+        // Non-root users with access to Docker must be able to see what is in use.
         fs::set_permissions(folder, Permissions::from_mode(0o755))?;
         let path = folder.join(self.file());
         let draft = path.with_extension("new");
@@ -86,7 +85,7 @@ impl Note {
         fs::rename(&draft, &path)
     }
 
-    /// Adds the addresses of the cluster. They must be noted before anything is made of them.
+    /// Adds the cluster's address ranges to the record. Call this before creating rules or routes for them.
     pub(crate) fn learn(&self, settings: &Settings) {
         let ranges = Ranges {
             pods: settings.pod_cidr.to_string(),
@@ -97,11 +96,11 @@ impl Note {
             ..self.clone()
         };
         if let Err(error) = note.write() {
-            tracing::debug!(%error, "cannot note the cluster's addresses");
+            tracing::debug!(%error, "cannot record the cluster's address ranges");
         }
     }
 
-    /// Takes the note away: nothing is left of the agent.
+    /// Deletes the record. Call this after all of the agent's resources are removed.
     pub(super) fn remove(&self) -> io::Result<()> {
         match fs::remove_file(Path::new(FOLDER).join(self.file())) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -114,20 +113,20 @@ impl Note {
         format!("{name}.json")
     }
 
-    /// Whether it is of a `skiff dev` that was killed: one that ends removes its notes.
+    /// Whether the record belongs to a `skiff dev` that was killed. A clean exit deletes the record.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
         self.ends_with_process && !self.process.runs()
     }
 
-    /// Whether rules and routes of it are in the network namespace of this process.
+    /// Whether the agent's rules and routes are in this process's network namespace.
     #[must_use]
     pub fn is_here(&self) -> bool {
         self.namespace == namespace()
     }
 }
 
-/// All notes of this machine.
+/// Reads all agent records on this machine.
 #[must_use]
 pub fn all() -> Vec<Note> {
     read(Path::new(FOLDER))
@@ -142,7 +141,7 @@ fn read(folder: &Path) -> Vec<Note> {
             let text = fs::read(&path).ok()?;
             serde_json::from_slice(&text)
                 .inspect_err(|error| {
-                    tracing::warn!(path = %path.display(), %error, "cannot read an agent's note");
+                    tracing::warn!(path = %path.display(), %error, "cannot read an agent's record");
                 })
                 .ok()
         })

@@ -1,20 +1,20 @@
-//! Processes of this machine, as `/proc` shows them.
+//! Reads process information from `/proc`.
 
 use std::fs;
 
 use serde::{Deserialize, Serialize};
 
-/// A process that cannot be taken for a later one with the same id.
+/// Identifies a process by PID and start time, which guards against PID reuse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
-    /// Its id.
+    /// The PID.
     pub pid: u32,
-    /// When it was started, in ticks of the kernel since the machine was.
+    /// The start time, in clock ticks since boot.
     pub started: u64,
 }
 
 impl Process {
-    /// This very process.
+    /// The current process.
     #[must_use]
     pub fn own() -> Self {
         let pid = std::process::id();
@@ -22,38 +22,38 @@ impl Process {
         Self { pid, started }
     }
 
-    /// Whether it still runs.
+    /// Whether the process is still running.
     #[must_use]
     pub fn runs(self) -> bool {
         Stat::of(self.pid).is_some_and(|stat| stat.started == self.started)
     }
 }
 
-/// What proc(5)'s `stat` says of a process that runs.
+/// Fields of `/proc/PID/stat` for a running process; see proc(5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stat {
-    /// Who started it, or took it over.
+    /// The parent's PID.
     pub(crate) parent: u32,
-    /// The process that its session is named after.
+    /// The session id.
     pub(crate) session: u32,
-    /// When it was started, in ticks of the kernel since the machine was.
+    /// The start time, in clock ticks since boot.
     pub(crate) started: u64,
 }
 
 impl Stat {
-    /// That of a process; none if there is none that runs.
+    /// Reads the fields of `pid`; `None` if it is not running.
     pub(crate) fn of(pid: u32) -> Option<Self> {
         Self::read(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
     }
 
-    /// The program's name may contain anything, so fields count from its end.
+    /// Counts fields from the end of the program name, because the name may contain any character.
     fn read(stat: &str) -> Option<Self> {
         let (_, fields) = stat.rsplit_once(") ")?;
         let fields: Vec<&str> = fields.split(' ').collect();
         let [state, parent, _, session, ..] = fields.as_slice() else {
             return None;
         };
-        // Ended, but its parent has not yet asked how.
+        // The process has exited but has not been reaped yet.
         if ["Z", "X"].contains(state) {
             return None;
         }
@@ -65,13 +65,13 @@ impl Stat {
     }
 }
 
-/// The ids of all processes.
+/// The PIDs of all processes.
 pub(crate) fn all() -> impl Iterator<Item = u32> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-/// The ids of the agents that run on this machine, by their command lines.
+/// The PIDs of the agents running on this machine, identified by their command lines.
 pub(super) fn agents() -> Vec<u32> {
     let is_running_agent = |pid: &u32| {
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();

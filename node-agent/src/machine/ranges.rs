@@ -1,4 +1,4 @@
-//! The addresses that this machine uses already, for whoever has to choose others.
+//! Lists the address ranges in use on this machine, so that a new cluster can avoid them.
 
 use skiff_network::catalog::Cidr;
 use skiff_network::routes::Kernel;
@@ -6,8 +6,8 @@ use skiff_network::routes::Kernel;
 use super::note;
 use crate::runtime::docker::Left;
 
-/// The ranges of this machine's links and routes, of the Engine's networks, and of the clusters whose
-/// agents are or were here. What cannot be asked is left out.
+/// The ranges of this machine's interfaces and routes, of Docker's networks, and of clusters with an agent record here.
+/// Sources that cannot be queried are skipped.
 pub async fn used(docker_host: Option<&str>) -> Vec<Cidr> {
     let kernel = async { Kernel::open()?.ranges().await };
     let engine = async {
@@ -18,7 +18,7 @@ pub async fn used(docker_host: Option<&str>) -> Vec<Cidr> {
     };
     let (kernel, engine) = tokio::join!(kernel, engine);
     let kernel = kernel.unwrap_or_else(|error| {
-        tracing::warn!(%error, "cannot see which addresses this machine uses");
+        tracing::warn!(%error, "cannot list the address ranges in use on this machine");
         Vec::new()
     });
     let notes = note::all().into_iter().filter_map(|note| note.ranges);

@@ -1,5 +1,5 @@
-//! Removes what agents have made on this machine. The order matters: nobody answers names that lead
-//! nowhere, and rules and routes go when no packet needs them any more.
+//! Removes the resources that agents have created on this machine. The order matters: the DNS server stops first, so
+//! that it never resolves to removed pods. Rules and routes go after the containers that need them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,17 +19,17 @@ use crate::network::forward;
 use crate::runtime::docker::Left;
 use crate::volumes;
 
-/// How long a resolver may take to end when it is told to.
+/// How long the DNS server gets to exit after SIGTERM, before SIGKILL.
 const RESOLVER_MAX: Duration = Duration::from_secs(2);
-/// Between two looks.
+/// Interval between checks whether the DNS server has exited.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Removes all traces of some agents, none of which may run. Rules, routes and the device that all
-/// agents of a cluster share go with the last of them; `others` are the agents that stay here. Data
-/// directories stay: an agent can start again from its own, with new containers.
+/// Removes all resources of the agents in `gone`, none of which may be running. `others` are the agents that remain.
+/// The rules, routes and device that a cluster's agents share are removed with its last agent. Data directories are
+/// kept, so an agent can start again with new containers.
 ///
 /// # Errors
-/// What is still there and why, in words. Everything else is gone.
+/// One message for each resource that could not be removed. Everything else is removed.
 pub async fn remove(gone: &[Traces], others: &[Traces]) -> Result<(), Vec<String>> {
     let mut left: Vec<String> = Vec::new();
     for dir in gone.iter().filter_map(|traces| traces.data_dir.as_deref()) {
@@ -40,30 +40,30 @@ pub async fn remove(gone: &[Traces], others: &[Traces]) -> Result<(), Vec<String
         let name = traces.whose.to_string();
         let table = name.strip_prefix("skiff-").unwrap_or(&name);
         if let Err(error) = rules::remove(table).await {
-            left.push(format!("the packet rules {name}: {}", Chain(&error)));
+            left.push(format!("the nftables rules {name}: {}", Chain(&error)));
         }
     }
     left.extend(shared(gone, others).await);
     for traces in gone {
         for pod in &traces.pods {
             if let Err(error) = volumes::forget(traces.data_dir.as_deref(), pod) {
-                left.push(format!("what the pod {pod} had mounted: {error}"));
+                left.push(format!("the mounts of pod {pod}: {error}"));
             }
         }
     }
     if !left.is_empty() {
         return Err(left);
     }
-    // Last: whoever looks again finds by it what could not be removed.
+    // Delete the records last: after a failure, the next scan needs them to find what is left.
     let notes = gone.iter().filter_map(|traces| traces.note.as_ref());
     let kept = notes.filter_map(|note| note.remove().err());
     let kept: Vec<String> = kept
-        .map(|error| format!("an agent's note: {error}"))
+        .map(|error| format!("an agent's record: {error}"))
         .collect();
     if kept.is_empty() { Ok(()) } else { Err(kept) }
 }
 
-/// Ends and removes containers and networks on every Engine that has some.
+/// Stops and removes the agents' containers and networks on each Docker daemon.
 async fn containers(gone: &[Traces]) -> Vec<String> {
     let hosts: BTreeSet<&String> = gone.iter().flat_map(|traces| &traces.engines).collect();
     let whose: Vec<Whose> = gone.iter().map(|traces| traces.whose.clone()).collect();
@@ -77,7 +77,7 @@ async fn containers(gone: &[Traces]) -> Vec<String> {
     left
 }
 
-/// Removes what the agents of one cluster share, of clusters that have no other agent here.
+/// Removes the per-cluster rules and routes of clusters that have no remaining agent on this machine.
 async fn shared(gone: &[Traces], others: &[Traces]) -> Vec<String> {
     let mut left = Vec::new();
     let mut done = BTreeSet::new();
@@ -94,22 +94,22 @@ async fn shared(gone: &[Traces], others: &[Traces]) -> Vec<String> {
         };
         let pods: Cidr = pods;
         if let Err(why) = forward::remove(pods).await {
-            left.push(format!("the rules of iptables for {pods}: {why}"));
+            left.push(format!("the iptables rules for {pods}: {why}"));
         }
         if let Err(error) = routes::remove(pods, Overlay::of(instance)).await {
-            left.push(format!("routes into {pods}: {error}"));
+            left.push(format!("the routes to {pods}: {error}"));
         }
     }
     left
 }
 
-/// Ends the process that answers names for an agent. Without its folder it ends by itself.
+/// Stops an agent's DNS server. If its directory was deleted, the server exits by itself.
 async fn end_resolver(data_dir: &Path) {
     let dir = data_dir.join(crate::resolver::FOLDER);
     let Some(pid) = resolver(&dir) else { return };
     let until = Instant::now() + RESOLVER_MAX;
     let mut signal = Signal::TERM;
-    // An error means that it has ended.
+    // `kill_process` fails once the process has exited.
     while kill_process(pid, signal).is_ok() && resolver(&dir).is_some() {
         if Instant::now() > until {
             signal = Signal::KILL;
@@ -118,7 +118,7 @@ async fn end_resolver(data_dir: &Path) {
     }
 }
 
-/// The process of a folder, by its file and by its command line: ids are used again.
+/// The PID of the DNS server that uses `dir`. Verifies the PID file against the command line, since PIDs are reused.
 fn resolver(dir: &Path) -> Option<Pid> {
     let pid = fs::read_to_string(dir.join(PID)).ok()?;
     let line = fs::read(format!("/proc/{}/cmdline", pid.trim())).ok()?;

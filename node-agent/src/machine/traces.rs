@@ -1,4 +1,4 @@
-//! Sorts what is on a machine by the agent that made it, and says how that agent stands. Pure.
+//! Groups a machine's resources by the agent that created them, and determines each agent's status. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -6,86 +6,86 @@ use std::path::PathBuf;
 
 use super::{Note, Whose};
 
-/// What was found on a machine.
+/// The raw result of scanning a machine.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
-    /// The agents' notes, and whether the process of each runs.
+    /// Each agent record, and whether its process is running.
     pub notes: Vec<(Note, bool)>,
-    /// Containers and networks of the Engines.
+    /// The containers and networks of all Docker daemons.
     pub made: Vec<Made>,
-    /// Names of tables of packet rules.
+    /// The names of the nftables tables.
     pub tables: Vec<String>,
-    /// What the data directories hold that notes and networks name.
+    /// The owner of each data directory named by a record or a network label.
     pub homes: BTreeMap<PathBuf, Home>,
 }
 
-/// A container or a network of an Engine.
+/// A Docker container or network that an agent created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Made {
-    /// Whose, by its labels.
+    /// The owning agent, according to the object's labels.
     pub whose: Whose,
-    /// The Engine that it is on.
+    /// The address of the object's Docker daemon.
     pub engine: String,
-    /// What it is.
+    /// Whether the object is a container or a network.
     pub what: What,
 }
 
-/// A thing of an Engine.
+/// The kind of a Docker object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum What {
-    /// A container, sandboxes included, and the uid of its pod.
+    /// A container or sandbox, with its pod's uid.
     Container(String),
-    /// The network of a node, and the data directory that its label names.
+    /// A node's pod network, with the data directory named in its label.
     Network(Option<PathBuf>),
 }
 
-/// What a data directory holds.
+/// The agent that a data directory belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Home {
-    /// This agent can start again from it.
+    /// The directory holds this agent's identity.
     Of(Whose),
-    /// No agent that has joined a cluster; or there is no such directory.
+    /// The directory does not exist or holds no identity.
     Nobody,
-    /// This process may not read it.
+    /// This process cannot read the directory.
     Closed,
 }
 
-/// Everything that one agent has left or uses.
+/// All resources of one agent, in use or left over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Traces {
-    /// The agent.
+    /// The owning agent.
     pub whose: Whose,
-    /// How it stands.
+    /// Whether the agent is running, stopped or permanently gone.
     pub standing: Standing,
-    /// Its data directory, if that is known.
+    /// The agent's data directory, if known.
     pub data_dir: Option<PathBuf>,
-    /// Whether it could start again from there.
+    /// Whether the agent could restart from its data directory.
     pub can_return: bool,
-    /// Its note, if there is one.
+    /// The agent's record, if there is one.
     pub note: Option<Note>,
-    /// The Engines that it has something on.
+    /// The Docker daemons on which the agent has containers or networks.
     pub engines: BTreeSet<String>,
-    /// How many containers it has.
+    /// The number of containers.
     pub containers: usize,
-    /// The uids of the pods that they are of.
+    /// The uids of the pods that the containers belong to.
     pub pods: BTreeSet<String>,
-    /// How many networks.
+    /// The number of Docker networks.
     pub networks: usize,
-    /// Whether there are packet rules of it.
+    /// Whether the agent has an nftables table.
     pub has_rules: bool,
 }
 
-/// How an agent stands.
+/// The status of an agent on this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// It runs, in the process of this id.
+    /// Running, with this PID.
     Runs(u32),
-    /// It does not run, and can start again from its data directory.
+    /// Not running, but it can restart from its data directory.
     Stopped,
-    /// It does not run, and nobody knows where its data is.
+    /// Not running, and its data directory is unknown.
     Unknown,
-    /// It will not come back: its data directory is gone or another agent's, or it was to end with
-    /// a process that has ended.
+    /// Permanently gone: its data directory was deleted or belongs to another agent, or it was a `skiff dev` that has
+    /// exited.
     Gone,
 }
 
@@ -105,7 +105,7 @@ impl Traces {
         }
     }
 
-    /// Whether it is a `skiff dev` that has ended and left something.
+    /// Whether these are leftovers of a `skiff dev` that has exited.
     #[must_use]
     pub fn is_abandoned(&self) -> bool {
         let passing = self
@@ -116,7 +116,7 @@ impl Traces {
     }
 }
 
-/// What there is, in words: `4 containers, 1 network, packet rules`.
+/// A summary such as `4 containers, 1 network, nftables rules`.
 impl fmt::Display for Traces {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let count = |count: usize, what: &str| match count {
@@ -127,17 +127,17 @@ impl fmt::Display for Traces {
         let parts = [
             count(self.containers, "container"),
             count(self.networks, "network"),
-            self.has_rules.then(|| "packet rules".to_owned()),
+            self.has_rules.then(|| "nftables rules".to_owned()),
         ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         match parts.is_empty() {
-            true => f.write_str("a note"),
+            true => f.write_str("an agent record"),
             false => f.write_str(&parts.join(", ")),
         }
     }
 }
 
-/// The traces of every agent, in the order of their names.
+/// Groups the scanned resources by agent, sorted by agent name.
 #[must_use]
 pub fn sort(seen: &Seen) -> Vec<Traces> {
     let mut all: BTreeMap<Whose, Traces> = BTreeMap::new();

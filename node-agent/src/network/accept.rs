@@ -1,27 +1,27 @@
-//! Decides which iptables rules accept pod traffic, and where in their chains they belong. Pure.
+//! Decides which iptables rules accept pod traffic, and where they go in each chain. Pure.
 //!
-//! An accept in Skiff's own nftables table does not override a drop in another table, so these rules
-//! go into the chains in which Docker and firewalls such as ufw drop.
+//! An accept in Skiff's own nftables table does not override a drop in another table. These rules therefore go into the
+//! chains where Docker and firewalls such as ufw drop packets.
 
 use skiff_network::catalog::Cidr;
 
-/// Marks our rules in a listing.
+/// The iptables comment that marks Skiff's rules.
 const COMMENT: &str = "skiff-pods";
 
-/// The arguments of one call of `iptables`.
+/// The arguments of one `iptables` invocation.
 pub(super) type Step = Vec<String>;
 
-/// A chain that holds rules of ours.
+/// An iptables chain that Skiff adds rules to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Chain {
-    /// Docker's chain for other people's forwarding rules.
+    /// Docker's chain for user-defined forwarding rules.
     DockerUser,
-    /// Takes its place where Docker does not use iptables.
+    /// Used instead of `DOCKER-USER` when Docker does not use iptables.
     Forward,
-    /// What pods need from their node: DNS, and Services whose endpoint is the node itself.
+    /// Admits pod traffic to the node itself: DNS, and Services whose endpoint is the node.
     Input,
-    /// Where Docker 28 drops packets from other hosts to containers, on a network that was made before
-    /// an upgrade. The rule is there on every version, so that an upgrade interrupts nothing.
+    /// In this chain, Docker 28 drops packets from other hosts to containers on networks created before the upgrade to
+    /// 28. Skiff adds its rule on every Docker version, so that an upgrade does not interrupt traffic.
     Raw,
 }
 
@@ -44,7 +44,7 @@ impl Chain {
         }
     }
 
-    /// Our rules, as `iptables -S` lists them.
+    /// Skiff's rules for this chain, in the format of `iptables -S`.
     fn rules(self, pods: Cidr) -> Vec<String> {
         let dns = |protocol| format!("-s {pods} -d {pods} -p {protocol} -m {protocol} --dport 53");
         let matches = match self {
@@ -59,14 +59,14 @@ impl Chain {
         matches.into_iter().map(accept).collect()
     }
 
-    /// The position of the first rule that ours must precede.
+    /// The index of the first rule that Skiff's rules must precede.
     fn end(self, rules: &[&str]) -> usize {
         let is_end = |rule: &&str| match self {
             Self::DockerUser => *rule == "-j RETURN",
             Self::Forward => ["-j DROP", "-j REJECT", "-j ufw-after-"]
                 .iter()
                 .any(|end| rule.starts_with(end)),
-            // There is no telling which of a firewall's chains drops.
+            // Go first, since it is unknown which of a firewall's chains drops packets.
             Self::Input => true,
             // Docker appends `-d CONTAINER/32 ! -i BRIDGE -j DROP`; 28.0 and 28.1 also name a port.
             Self::Raw => {
@@ -85,13 +85,13 @@ impl Chain {
     }
 }
 
-/// Whether a listing of `FORWARD` jumps to `DOCKER-USER`. Then it needs no rules of its own.
+/// Whether a listing of `FORWARD` jumps to `DOCKER-USER`. If so, `FORWARD` needs no Skiff rules.
 pub(super) fn jumps_to_docker_user(listed: &str) -> bool {
     Chain::Forward.parse(listed).contains(&"-j DOCKER-USER")
 }
 
-/// The steps that put our rules into a listed chain: after the administrator's rules, which take
-/// precedence, and before the chain's end. A rule of ours at another position is moved, except in `INPUT`.
+/// The commands that put Skiff's rules into a chain, given its listing. They go after the administrator's rules, which
+/// take precedence, and before the chain's final drop or return. A misplaced Skiff rule is moved, except in `INPUT`.
 pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
     let mut rules = chain.parse(listed);
     let mut steps = Vec::new();
@@ -99,33 +99,33 @@ pub(super) fn steps(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
         let end = chain.end(&rules);
         let insert = words(&format!("-I {} {} {rule}", chain.name(), end + 1));
         let delete = words(&format!("-D {} {rule}", chain.name()));
-        // Other clusters' rules are as good as ours.
+        // Rules of other Skiff clusters may follow this one.
         let is_last = |at: usize| {
             let rest = rules.get(at..end).unwrap_or_default();
             rest.iter().all(|rule| rule.contains(COMMENT))
         };
         match rules.iter().position(|one| *one == rule) {
             Some(at) if chain == Chain::Input || (at < end && is_last(at)) => continue,
-            // It has no effect there, so nothing is lost while it is moved.
+            // The rule has no effect at its current position, so it is safe to delete it first.
             Some(at) if at >= end => {
                 rules.remove(at);
                 steps.extend([delete, insert]);
             }
-            // Insert first, so that no packet is dropped meanwhile. Deleting takes the first equal
-            // rule, which is the old one, even if others have changed the chain by then.
+            // Insert first, so that no packet is dropped in between. `-D` deletes the first matching rule, which is
+            // the old one even if another program changes the chain meanwhile.
             Some(at) => {
                 rules.remove(at);
                 steps.extend([insert, delete]);
             }
             None => steps.push(insert),
         }
-        // A placeholder, so that the next rule's position is right.
+        // Insert a placeholder, so that the next rule's position is computed correctly.
         rules.insert(chain.end(&rules), COMMENT);
     }
     steps
 }
 
-/// The steps that delete our rules from a listed chain, duplicates included.
+/// The commands that delete Skiff's rules from a chain, including duplicates.
 pub(super) fn removal(chain: Chain, listed: &str, pods: Cidr) -> Vec<Step> {
     let ours = chain.rules(pods);
     let rules = chain.parse(listed).into_iter();

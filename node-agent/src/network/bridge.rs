@@ -1,5 +1,4 @@
-//! The network that the node's pods are on: made once the servers have given a range, made anew
-//! when they give another.
+//! Creates the node's pod network once the servers assign a pod CIDR, and recreates it when the CIDR changes.
 
 use std::time::Duration;
 
@@ -11,14 +10,14 @@ use super::state::{self, Part};
 use crate::chain::Chain;
 use crate::runtime::NetworkSpec;
 
-/// The wait after the engine could not make it.
+/// Retry delay after Docker failed to create the network.
 const RETRY: Duration = Duration::from_secs(1);
 
 pub(super) async fn keep(network: &Network) {
     let mut catalog = network.catalog.clone();
     let mut range: Option<Cidr> = None;
     loop {
-        // A node that has lost its range keeps it until there is another.
+        // If the node's CIDR is unset, keep the old one until a new one is assigned.
         let given = |catalog: &skiff_network::Catalog| {
             let node = catalog.node(&network.node)?;
             node.pod_cidr.filter(|given| Some(*given) != range)
@@ -35,7 +34,7 @@ pub(super) async fn keep(network: &Network) {
             state.range = range;
             state.network = None;
         });
-        // Pods with addresses of before are to be moved.
+        // Wake the reconciler, so that pods with addresses from the old range get new sandboxes.
         network.wake.notify_one();
         let Some(range) = range else { continue };
         let changed = async {
@@ -44,7 +43,7 @@ pub(super) async fn keep(network: &Network) {
                 node.and_then(|node| node.pod_cidr)
                     .is_some_and(|given| given != range)
             };
-            // Nobody shows a catalog any more: the agent is ending.
+            // The catalog's sender is gone, so the agent is shutting down.
             if catalog
                 .clone()
                 .wait_for(|catalog| other(catalog))
@@ -61,7 +60,7 @@ pub(super) async fn keep(network: &Network) {
     }
 }
 
-/// Makes the network of a range, however long it takes.
+/// Creates the pod network for `range`, retrying until it succeeds.
 async fn make(network: &Network, range: Cidr) {
     let mtu = mtu(network).await;
     let spec = NetworkSpec { subnet: range, mtu };
@@ -77,8 +76,8 @@ async fn make(network: &Network, range: Cidr) {
                 return;
             }
             Err(error) => {
-                let why = format!("cannot make the pod network {range}: {}", Chain(&error));
-                tracing::debug!(why, "will retry");
+                let why = format!("cannot create the pod network {range}: {}", Chain(&error));
+                tracing::debug!(why, "pod network setup failed; will retry");
                 state::trouble(&network.state, Part::Bridge, Some(why));
             }
         }
@@ -86,11 +85,11 @@ async fn make(network: &Network, range: Cidr) {
     }
 }
 
-/// What pods' links may carry, by the link that other nodes are reached on.
+/// The MTU for pods, derived from the interface that reaches other nodes.
 async fn mtu(network: &Network) -> u32 {
     let links = async { Kernel::open()?.links().await };
     let links = links.await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the size of packets is not known; Ethernet's is taken");
+        tracing::warn!(%error, "cannot determine the MTU; using the Ethernet default");
         Vec::new()
     });
     routes::pods_mtu(&links, network.address, network.mode)

@@ -1,4 +1,4 @@
-//! Runs the network checks of `skiff_network::check` and publishes their verdict in the network state.
+//! Runs the network checks of `skiff_network::check` and publishes their result in the network state.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -19,16 +19,17 @@ use super::{Network, Settings};
 use crate::chain::Chain;
 use crate::runtime::NodeNetwork;
 
-/// From the start of one round to the next. A fault is reported 15 to 19 seconds after it begins.
+/// Interval between the starts of two rounds. A fault is reported 15 to 19 seconds after it begins.
 const PERIOD: Duration = Duration::from_secs(4);
 
-/// The wait after the probe could not be created.
+/// Retry delay after the probe could not be created.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// The probe gives up its address when a pod gets one this close: Docker does not know that it is taken.
+/// The probe releases its IP address when a pod gets one within this distance, because Docker does not know that it is
+/// in use.
 const MARGIN: u32 = 8;
 
-/// Checks the network for as long as it is polled.
+/// Runs the network checks until dropped.
 pub(super) async fn keep(network: &Network, settings: &Settings) {
     let mut state = network.state.subscribe();
     let mut own = network.enforcement.own.clone();
@@ -46,7 +47,10 @@ pub(super) async fn keep(network: &Network, settings: &Settings) {
         let was_full = is_full(&own.borrow());
         let checks = async {
             if was_full {
-                let why = format!("pods need all addresses of {}", made.subnet);
+                let why = format!(
+                    "the range {} is nearly full, so the probe has no free address",
+                    made.subnet
+                );
                 publish(network, None, Verdict::Unavailable(why));
                 std::future::pending::<()>().await;
             }
@@ -61,7 +65,7 @@ pub(super) async fn keep(network: &Network, settings: &Settings) {
     }
 }
 
-/// Keeps a probe on one pod network and runs rounds with it.
+/// Creates a probe on the pod network and runs check rounds with it. Recreates the probe if it gets detached.
 async fn run(network: &Network, settings: &Settings, made: &NodeNetwork) {
     let context = Context {
         pods: settings.pod_cidr,
@@ -83,7 +87,7 @@ async fn run(network: &Network, settings: &Settings, made: &NodeNetwork) {
         let mut attached = true;
         while attached {
             let next = Instant::now() + PERIOD;
-            // Without a server, the catalog does not say which peers are down.
+            // Skip rounds without a server connection: the catalog would not show which peers are down.
             if !network.connected.borrow().is_empty() {
                 attached = round(network, settings, &probe, &mut monitor).await;
                 publish(network, Some(probe.address), monitor.verdict(&context));
@@ -117,14 +121,14 @@ async fn round(
     true
 }
 
-/// The faults of a round. Peers without a route have none: `NetworkUnavailable` reports those.
+/// Diagnoses the failed peers of a round. Peers without a route are skipped, because `NetworkUnavailable` reports them.
 async fn faults(
     network: &Network,
     settings: &Settings,
     catalog: &Catalog,
     replies: impl Iterator<Item = (&Target, PeerReplies)>,
 ) -> BTreeMap<Arc<str>, PeerFault> {
-    // The route only decides which fault it is, so a good round needs no route plan.
+    // The route only affects the kind of fault, so routes are computed only if a check failed.
     let failed = replies.filter(|(_, replies)| diagnose_peer(*replies, Route::Direct).is_some());
     let failed: Vec<_> = failed.collect();
     let Some(address) = network.address.filter(|_| !failed.is_empty()) else {

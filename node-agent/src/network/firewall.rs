@@ -1,7 +1,7 @@
-//! Reports firewall setups that are known to drop pod traffic from other nodes.
+//! Detects firewall setups that are known to drop pod traffic from other nodes.
 //!
-//! Both are nftables tables of other programs. No rule of ours can override a drop there, so the
-//! node's condition names the remedy.
+//! Both known cases (Docker's nftables backend and firewalld) are nftables tables of other programs. Skiff's rules
+//! cannot override a drop there, so the node's condition explains the fix.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::state::{self, Part};
 use super::{Network, program};
 
-/// Such a setup changes when an administrator changes it; each look starts `nft` twice.
+/// Interval between checks. Long, because firewall setups rarely change and each check runs `nft` twice.
 const RECHECK: Duration = Duration::from_secs(30);
 
 const OLD_NETWORK: &str = "Docker's nftables backend drops traffic from other nodes, because the pod network was \
@@ -20,7 +20,7 @@ const FIREWALLD: &str = "firewalld rejects traffic from other nodes to pods: upg
     docker-forwarding` with each of `--add-ingress-zone ANY`, `--add-egress-zone docker` and `--set-target ACCEPT`, \
     then `firewall-cmd --reload`";
 
-/// Looks for as long as it is polled.
+/// Checks the firewall periodically until dropped.
 pub(super) async fn watch(network: &Network) {
     let Some(nft) = program::find("nft") else {
         return;
@@ -28,7 +28,7 @@ pub(super) async fn watch(network: &Network) {
     let (mut shown, mut catalog) = (network.state.subscribe(), network.catalog.clone());
     let mut known = None;
     loop {
-        // A single node is not affected.
+        // A single-node cluster is not affected, so wait for a second node.
         if catalog
             .wait_for(|all| all.nodes().count() > 1)
             .await
@@ -57,15 +57,16 @@ async fn look(nft: &Path, bridge: &str) -> Option<&'static str> {
     verdict(&docker.unwrap_or_default(), &chains.unwrap_or_default())
 }
 
-/// What is wrong, by Docker's chain for traffic into the bridge and by the chains of the family `inet`.
+/// Detects a known problem from two `nft` listings: Docker's chain for traffic into the bridge, and the chains of the
+/// `inet` family.
 fn verdict(docker: &str, chains: &str) -> Option<&'static str> {
     if docker.contains("UNPUBLISHED PORT DROP") {
         return Some(OLD_NETWORK);
     }
     let mut tables = chains.split("table inet ");
     let firewalld = tables.find(|table| table.starts_with("firewalld {"))?;
-    // firewalld has chains only for the zones and policies in use. A policy that filters forwarded traffic, or the
-    // zone `trusted`, may well admit the other nodes.
+    // firewalld has chains only for the zones and policies in use. A forwarding policy or the `trusted` zone may admit
+    // the other nodes, so report nothing if either exists.
     let mut names = firewalld
         .lines()
         .filter_map(|line| line.trim().strip_prefix("chain filter_FWD_"));

@@ -1,7 +1,7 @@
-//! Keeps the kernel forwarding pod traffic, and keeps the iptables rules that accept it (`accept.rs`).
+//! Keeps IP forwarding enabled, and maintains the iptables rules that accept pod traffic (see the `accept` module).
 //!
-//! The `iptables` program is used, not `nft`: Docker and ufw use it too, so all of them write to the
-//! same tables whichever of its two backends the machine has.
+//! Uses the `iptables` program instead of `nft`, as Docker and ufw do. All of them then write to the same tables,
+//! whichever iptables backend the machine has.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -16,20 +16,20 @@ use super::settings::Settings;
 use super::state::{self, NetworkState, Part};
 use super::sysctl;
 
-/// How often settings and rules are looked at: nobody tells when an Engine or an administrator has
-/// changed them.
+/// Interval between checks of the sysctls and rules. There is no notification when Docker or an administrator changes
+/// them.
 pub(super) const RECHECK: Duration = Duration::from_secs(5);
 
-/// Held while rules are looked for and added, so that agents which share a machine add each once.
+/// Lock file held while rules are listed and added, so that agents on the same machine do not add duplicates.
 const TURN: &str = "/run/skiff-forward.lock";
-/// How often the turn is asked for, and what lies between.
+/// Number of attempts to take the lock, and the delay between them.
 const TURN_TRIES: u32 = 50;
 const TURN_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long `iptables` may wait for others that hold its lock, in seconds.
+/// How long `iptables` waits for its own lock (`-w`), in seconds.
 const LOCK_SECONDS: &str = "5";
 
-/// Keeps settings and rules for as long as it is polled.
+/// Maintains the sysctls and rules until dropped.
 pub(super) async fn keep(settings: &Settings, state: &watch::Sender<NetworkState>) {
     let mut known = None;
     sysctl::load_br_netfilter(Path::new(sysctl::BRIDGED), find("modprobe")).await;
@@ -43,8 +43,11 @@ pub(super) async fn keep(settings: &Settings, state: &watch::Sender<NetworkState
         let why = (!all.is_empty()).then(|| all.join("; "));
         if why != known {
             match &why {
-                Some(why) => tracing::warn!(why, "pods' packets may be dropped; will retry"),
-                None => tracing::info!("pods' packets are forwarded again"),
+                Some(why) => tracing::warn!(
+                    why,
+                    "cannot set up forwarding, so pod traffic may be dropped; will retry"
+                ),
+                None => tracing::info!("forwarding of pod traffic works again"),
             }
         }
         state::trouble(state, Part::Forwarding, why.clone());
@@ -53,11 +56,11 @@ pub(super) async fn keep(settings: &Settings, state: &watch::Sender<NetworkState
     }
 }
 
-/// What is wrong where the Engine's rules are there and the program for them is not.
-const NO_IPTABLES: &str = "the program iptables is not installed (on Debian: apt-get install iptables), \
-                           so the Docker Engine's own rules may drop what pods send";
+/// The error when iptables rules exist but the `iptables` program does not.
+const NO_IPTABLES: &str = "iptables is not installed (on Debian: apt-get install iptables), so Docker's own rules may drop pod \
+     traffic";
 
-/// Whether anybody has made rules as `iptables` does, with either of its backends.
+/// Whether an iptables `filter` table exists, in either the legacy or the nftables backend.
 async fn is_filtered() -> bool {
     const TABLE: &str = "filter";
     let old = std::fs::read_to_string("/proc/net/ip_tables_names").unwrap_or_default();
@@ -65,11 +68,15 @@ async fn is_filtered() -> bool {
     old.lines().any(|name| name == TABLE) || new.iter().any(|name| name == TABLE)
 }
 
-/// Says which programs the node lacks, and what does not work without them.
+/// Warns about each required program that is missing, and the features that depend on it.
 pub(crate) fn tell_missing() {
     let needed = [
         ("nft", "nftables", "services and network policies"),
-        ("iptables", "iptables", "packets between nodes"),
+        (
+            "iptables",
+            "iptables",
+            "connections between pods on different nodes",
+        ),
     ];
     for (program, package, what) in needed {
         if find(program).is_none() {
@@ -81,7 +88,7 @@ pub(crate) fn tell_missing() {
     }
 }
 
-/// Puts the rules where they belong, and returns the first error. One chain's does not keep the others from theirs.
+/// Installs the rules in all chains and returns the first error. An error in one chain does not skip the others.
 async fn ensure(iptables: &Path, pods: Cidr) -> Option<String> {
     let mut first = None;
     for chain in Chain::ALL {
@@ -94,7 +101,7 @@ async fn ensure(iptables: &Path, pods: Cidr) -> Option<String> {
     first.map(|error| error.to_string())
 }
 
-/// Removes the rules for a cluster's pods.
+/// Removes the iptables rules for a cluster's pod range.
 pub(crate) async fn remove(pods: Cidr) -> Result<(), String> {
     let Some(iptables) = find("iptables") else {
         return Ok(());
@@ -107,13 +114,13 @@ pub(crate) async fn remove(pods: Cidr) -> Result<(), String> {
     Ok(())
 }
 
-/// Takes the steps that `plan` derives from a chain's listing.
+/// Runs the `iptables` commands that `plan` computes from the chain's listing.
 async fn change(
     iptables: &Path,
     chain: Chain,
     plan: impl Fn(&str) -> Vec<Step>,
 ) -> Result<(), Failed> {
-    // Most of the time there is nothing to do, and that needs no lock.
+    // Usually there is nothing to change, so check before taking the lock.
     if pending(iptables, chain, &plan).await?.is_empty() {
         return Ok(());
     }
@@ -134,7 +141,7 @@ async fn pending(
 ) -> Result<Vec<Step>, Failed> {
     match run(iptables, chain, &["-S", chain.name()]).await {
         Ok(listed) => Ok(plan(&listed)),
-        // There is no such chain or table, so nothing is dropped there.
+        // The chain or table does not exist, so it cannot drop anything.
         Err(Failed::Exit(_)) => Ok(Vec::new()),
         Err(error @ Failed::NotRun(_)) => Err(error),
     }
@@ -145,8 +152,8 @@ async fn run(iptables: &Path, chain: Chain, args: &[&str]) -> Result<String, Fai
     program::run(iptables, &[&common, args].concat()).await
 }
 
-/// Waits for this agent's turn, but not for ever: whoever has it may be frozen. Without it, or where
-/// no such file can be, a rule may come to stand there twice, which does no harm.
+/// Takes the lock file, with a timeout because its holder may be frozen. Returns `None` if the lock is unavailable.
+/// Proceeding without it may duplicate a rule, which is harmless.
 async fn turn() -> Option<File> {
     let mut options = File::options();
     let file = options.create(true).truncate(false).write(true).open(TURN);

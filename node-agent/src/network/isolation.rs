@@ -1,7 +1,6 @@
-//! Has new pods under their network policies before anything of them runs. The servers hear of a
-//! pod's address only from its status; so the rules' keeper is told of this node's own pods by the
-//! agent itself, and a start waits until the kernel has their rules. A pod that no policy selects
-//! waits for nothing.
+//! Applies network policies to a new pod before its containers start. The servers learn a pod's IP address only from
+//! its status, so the agent passes its own pods directly to the nftables syncer. The start then waits until the pod's
+//! rules are in the kernel. A pod that no policy selects does not wait.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -16,11 +15,11 @@ use tokio::time::timeout;
 use crate::pod::{DesiredPod, Pods, Role};
 use crate::sight::Sights;
 
-/// How long a start waits. Rules that can't be set must not keep a node's pods from starting: the
-/// node says that they are missing, and the pod has an event.
+/// How long a start waits for the rules. A failure to install rules must not block pods: the node's condition reports
+/// it, and the pod gets an Event.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// Tells of this node's pods, and knows what has come of it.
+/// Registers this node's pods with the nftables syncer and tracks which policies are enforced.
 #[derive(Clone, Debug)]
 pub struct Isolation {
     own: watch::Sender<OwnPods>,
@@ -28,19 +27,19 @@ pub struct Isolation {
     enforced: watch::Receiver<Option<Arc<Policies>>>,
 }
 
-/// The other ends, for those who keep the rules.
+/// The nftables syncer's ends of the channels in [`Isolation`].
 #[derive(Debug)]
 pub struct Enforcement {
-    /// This node's pods, as its agent knows them.
+    /// This node's pods with their IP addresses.
     pub own: watch::Receiver<OwnPods>,
-    /// Gets the policies that there are.
+    /// Publishes the current network policies.
     pub policies: watch::Sender<Arc<Policies>>,
-    /// Gets the policies that the kernel has the rules of.
+    /// Publishes the policies whose rules are installed in the kernel.
     pub enforced: watch::Sender<Option<Arc<Policies>>>,
 }
 
 impl Isolation {
-    /// Both ends, before anything is known.
+    /// Creates both ends, with no pods and with the policies unknown.
     #[must_use]
     pub fn new() -> (Self, Enforcement) {
         let own = watch::Sender::new(OwnPods::new());
@@ -59,8 +58,8 @@ impl Isolation {
         (isolation, enforcement)
     }
 
-    /// Tells of the pods that have a sandbox. What was told of those that are `busy` stays where
-    /// there is nothing newer: the work on them knows of sandboxes that no list has shown yet.
+    /// Publishes the pods that have a sandbox. A `busy` pod without a listed sandbox keeps its registered address,
+    /// because its running task may have created a sandbox since the last list.
     pub(crate) fn show(&self, desired: &Pods, sights: &Sights, busy: impl Fn(&str) -> bool) {
         self.own.send_if_modified(|own| {
             let address = |uid: &Arc<str>| {
@@ -73,7 +72,7 @@ impl Isolation {
                 let pod = own_pod(pod, address(uid)?);
                 Some((Arc::clone(uid), Arc::new(pod)))
             });
-            // Pods that the servers have forgotten are restricted until they are gone.
+            // Pods that are gone from the API stay restricted until their sandboxes are gone.
             let orphans = own
                 .iter()
                 .filter(|(uid, _)| !desired.contains_key(*uid) && address(uid).is_some())
@@ -85,7 +84,7 @@ impl Isolation {
         });
     }
 
-    /// Tells of a pod's new sandbox.
+    /// Registers the address of a pod's new sandbox.
     pub(crate) fn tell(&self, pod: &DesiredPod, address: Ipv4Addr) {
         let own_pod = Arc::new(own_pod(pod, address));
         let uid = Arc::clone(&pod.pod.uid);
@@ -94,29 +93,30 @@ impl Isolation {
         });
     }
 
-    /// Whether a policy is known to select a pod.
+    /// Whether any known policy selects the pod.
     pub(crate) fn selects(&self, pod: &DesiredPod) -> bool {
         selects(&self.policies.borrow(), pod)
     }
 
-    /// Waits until the policies are known; tells whether one of them selects a pod.
+    /// Waits until the policies are loaded, and returns whether one of them selects the pod.
     ///
     /// # Errors
-    /// They did not become known in time.
+    /// The wait timed out.
     pub(crate) async fn known(&self, pod: &DesiredPod) -> Result<bool, String> {
         let mut policies = self.policies.clone();
         let known = policies.wait_for(|policies| policies.is_known());
         match timeout(WAIT_MAX, known).await {
             Ok(Ok(policies)) => Ok(selects(&policies, pod)),
-            Ok(Err(_)) | Err(_) => Err("the servers have not told the network policies".to_owned()),
+            Ok(Err(_)) | Err(_) => {
+                Err("the network policies have not been received from the servers".to_owned())
+            }
         }
     }
 
-    /// Waits until the kernel keeps a pod at an address to its policies, or no policy selects it any
-    /// more.
+    /// Waits until the kernel enforces the pod's policies for address `at`, or until no policy selects the pod.
     ///
     /// # Errors
-    /// That did not come in time.
+    /// The wait timed out.
     pub(crate) async fn enforced(&self, pod: &DesiredPod, at: Ipv4Addr) -> Result<(), String> {
         let (mut policies, mut enforced) = (self.policies.clone(), self.enforced.clone());
         let holds = |enforced: &Option<Arc<Policies>>| {
@@ -131,7 +131,7 @@ impl Isolation {
         };
         match timeout(WAIT_MAX, settled).await {
             Ok(true) => Ok(()),
-            Ok(false) | Err(_) => Err("the packet rules are not in place".to_owned()),
+            Ok(false) | Err(_) => Err("the nftables rules are not installed".to_owned()),
         }
     }
 }
@@ -146,7 +146,7 @@ fn labels(pod: &DesiredPod) -> Labels {
 }
 
 fn own_pod(pod: &DesiredPod, address: Ipv4Addr) -> OwnPod {
-    // Init containers that go on running serve as well.
+    // Ports of sidecars count; those of ordinary init containers do not.
     let serves = |name: &str| pod.part(name).is_some_and(|part| part.role != Role::Init);
     let containers = pod.containers().filter(|container| serves(&container.name));
     let ports = containers.flat_map(|container| container.ports.iter().flatten());

@@ -1,4 +1,4 @@
-//! Finds and runs the host's programs that set up its network.
+//! Finds and runs the host's networking programs, such as `iptables` and `nft`.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
-/// Root's programs are not on every process's path.
+/// Searched in addition to `PATH`, which may lack the directories of administrative programs.
 const MORE_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
 
-/// They take milliseconds; one that hangs must not stop the loop that calls it.
+/// Timeout for a program. They normally take milliseconds, and a hung one must not block the calling loop.
 const RUN_MAX: Duration = Duration::from_secs(30);
 
-/// Why a program gave no result.
+/// Why running a program failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failed {
-    /// It ran and reported an error.
+    /// The program exited with an error.
     #[error("{0}")]
     Exit(String),
-    /// It could not be run to its end.
+    /// The program could not be started, or timed out.
     #[error("{0}")]
     NotRun(String),
 }
@@ -30,7 +30,7 @@ pub(super) async fn run(program: &Path, args: &[&str]) -> Result<String, Failed>
     command.args(args).stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(RUN_MAX, command.output())
         .await
-        .map_err(|_| Failed::NotRun(format!("{name} did not end within {RUN_MAX:?}")))?
+        .map_err(|_| Failed::NotRun(format!("{name} did not finish within {RUN_MAX:?}")))?
         .map_err(|error| Failed::NotRun(format!("cannot run {}: {error}", program.display())))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());

@@ -1,5 +1,5 @@
-//! The packet rules of this node: kept for as long as the pod network is the same, and begun anew
-//! with another one.
+//! Runs the syncer of this node's nftables rules. Restarts it when the pod network changes or `br_netfilter` is loaded
+//! or unloaded.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::state::{self, Part};
 use super::{Network, sysctl};
 use crate::runtime::NodeNetwork;
 
-/// Keeps the rules for as long as it is polled.
+/// Maintains the rules until dropped.
 pub(super) async fn keep(network: &Network, settings: &Settings) {
     let mut shown = network.state.subscribe();
     loop {
@@ -30,13 +30,13 @@ pub(super) async fn keep(network: &Network, settings: &Settings) {
             () = on(network, settings, &made) => return,
             _ = until.wait_for(|state| state.network.as_ref() != Some(&made)) => {}
             () = other_than(bridged) => {
-                tracing::info!(bridged = !bridged, "the kernel module br_netfilter came or went");
+                tracing::info!(bridged = !bridged, "the kernel module br_netfilter was loaded or unloaded");
             }
         }
     }
 }
 
-/// Keeps the rules of pods on that network.
+/// Maintains the rules for one pod network.
 async fn on(network: &Network, settings: &Settings, made: &NodeNetwork) {
     let (told, mut seen) = watch::channel(Ok(()));
     let keeper = Keeper {
@@ -62,7 +62,7 @@ fn view(
     made: &NodeNetwork,
     addresses: Vec<IpAddr>,
 ) -> NodeView {
-    // The Engine's name of the network is this node's alone, of all clusters.
+    // The Docker network's name is unique to this node across all clusters, so it also names the table.
     let table = made.name.strip_prefix("skiff-").unwrap_or(&made.name);
     NodeView {
         name: Arc::clone(&network.node),
@@ -76,23 +76,23 @@ fn view(
     }
 }
 
-/// Whether packets between pods of one bridge can pass the rules.
+/// Whether `br_netfilter` is loaded, so that traffic between pods on one bridge can pass through netfilter.
 fn is_bridged() -> bool {
     Path::new(sysctl::BRIDGED).exists()
 }
 
-/// Waits until that is different.
+/// Waits until `is_bridged` no longer returns `bridged`.
 async fn other_than(bridged: bool) {
     while is_bridged() == bridged {
         sleep(RECHECK).await;
     }
 }
 
-/// This machine's own addresses.
+/// This machine's IP addresses.
 async fn addresses() -> Vec<IpAddr> {
     let links = async { Kernel::open()?.links().await };
     let links = links.await.unwrap_or_else(|error| {
-        tracing::warn!(%error, "this machine's addresses are not known");
+        tracing::warn!(%error, "cannot list this machine's IP addresses");
         Vec::new()
     });
     let all = links.into_iter().flat_map(|link| link.addresses);

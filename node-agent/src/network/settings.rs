@@ -1,4 +1,4 @@
-//! The cluster's settings of the network: written once by its first server, never changed.
+//! The cluster's network settings. The first server writes them once, and they never change.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -11,21 +11,21 @@ use skiff_network::catalog::Cidr;
 
 use crate::chain::Chain;
 
-/// Where they are kept.
+/// Namespace and name of the ConfigMap that holds the settings.
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "skiff-network";
 
-/// The wait after the servers could not be asked.
+/// Retry delay after a failed read.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What every node of the cluster must agree on.
+/// Network settings shared by all nodes of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settings {
-    /// The range of all pods of the cluster.
+    /// The address range of all pods in the cluster.
     pub pod_cidr: Cidr,
-    /// The range of the addresses of services.
+    /// The address range of Services.
     pub service_cidr: Cidr,
-    /// What all names of the cluster end with.
+    /// The cluster's DNS domain, such as `cluster.local`.
     pub domain: String,
 }
 
@@ -40,7 +40,8 @@ impl Default for Settings {
     }
 }
 
-/// Asks the servers until they answer. A cluster of an older release has no settings.
+/// Reads the settings, retrying until a server responds. Returns the defaults for an older cluster that has no
+/// ConfigMap.
 pub(crate) async fn read(client: &Client) -> Settings {
     let key = Key::new(Kind::ConfigMap, NAMESPACE, NAME);
     let mut failing = false;
@@ -48,13 +49,13 @@ pub(crate) async fn read(client: &Client) -> Settings {
         match client.get_opt::<Value>(&key).await {
             Ok(found) => return found.as_ref().map(parse).unwrap_or_default(),
             Err(error) if failing || error.is_unauthorized() => {
-                tracing::debug!(error = %Chain(&error), "still cannot read the network's settings");
+                tracing::debug!(error = %Chain(&error), "still cannot read the network settings");
             }
             Err(error) => {
                 failing = true;
                 tracing::warn!(
                     error = %Chain(&error),
-                    "cannot read the network's settings; will retry"
+                    "cannot read the network settings; will retry"
                 );
             }
         }

@@ -1,4 +1,4 @@
-//! How the node's network is: what pods wait for, and what the node's condition says.
+//! The status of the node's network. It gates pod starts and feeds the node's conditions.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,38 +11,38 @@ use tokio::sync::watch;
 use crate::runtime::NodeNetwork;
 use crate::sight::Sights;
 
-/// A part of the network that can be in trouble by itself.
+/// A network component that can fail independently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
-    /// The network that pods are on.
+    /// The pod bridge.
     Bridge,
     /// Routes to other nodes' pods.
     Routes,
-    /// The packet rules of services.
+    /// The nftables rules of Services and network policies.
     Rules,
-    /// The machine's readiness to forward packets.
+    /// IP forwarding and the iptables rules that accept pod traffic.
     Forwarding,
     /// Another program's firewall rules that are known to drop pod traffic.
     Firewall,
 }
 
-/// How the network is.
+/// The current status of the node's network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkState {
-    /// The range that the servers gave this node. Pods with other addresses are moved.
+    /// The pod CIDR assigned to this node. Pods with addresses outside it get a new sandbox.
     pub range: Option<Cidr>,
-    /// The network, once pods can be on it.
+    /// The pod network, once it is ready.
     pub network: Option<NodeNetwork>,
-    /// What is not as it should be.
+    /// The current error of each failing component.
     pub troubles: BTreeMap<Part, Arc<str>>,
-    /// The address of the probe that other nodes' checks can reach.
+    /// The IP address of this node's probe, which other nodes' checks target.
     pub probe: Option<Ipv4Addr>,
     /// The result of this node's network checks.
     pub verdict: Verdict,
 }
 
 impl NetworkState {
-    /// Why no pod can start on the pod network yet; none if they can.
+    /// Why pods cannot start on the pod network yet; `None` if they can.
     #[must_use]
     pub fn blocked(&self) -> Option<String> {
         if self.network.is_some() {
@@ -50,12 +50,12 @@ impl NetworkState {
         }
         let trouble = self.troubles.get(&Part::Bridge).map(ToString::to_string);
         Some(trouble.unwrap_or_else(|| match self.range {
-            None => "the servers have not yet given this node a range of addresses".to_owned(),
-            Some(range) => format!("the pod network {range} is being made"),
+            None => "the servers have not yet assigned this node a pod address range".to_owned(),
+            Some(range) => format!("the pod network {range} is being created"),
         }))
     }
 
-    /// The condition `NetworkUnavailable`: whether it holds, its reason and its message.
+    /// The status, reason and message of the `NetworkUnavailable` condition.
     #[must_use]
     pub fn unavailable(&self) -> (bool, &'static str, String) {
         if let Some(why) = self.blocked() {
@@ -65,7 +65,7 @@ impl NetworkState {
         let reason = match self.troubles.keys().next() {
             None => {
                 let range = self.range.map(|range| range.to_string());
-                let message = format!("pods get addresses of {}", range.unwrap_or_default());
+                let message = format!("pods get addresses from {}", range.unwrap_or_default());
                 return (false, "PodNetworkReady", message);
             }
             Some(Part::Bridge) => "PodNetworkMissing",
@@ -77,8 +77,7 @@ impl NetworkState {
         (true, reason, all.join("; "))
     }
 
-    /// Takes sandboxes that are not in the node's range for dead: nobody can reach them, so their
-    /// pods get new ones.
+    /// Marks sandboxes outside the node's pod CIDR as not running. They are unreachable, so their pods need new ones.
     pub fn condemn(&self, sights: &mut Sights) {
         let Some(range) = self.range else {
             return;
@@ -88,7 +87,7 @@ impl NetworkState {
         for sandbox in all.filter(|sandbox| !sandbox.host_network) {
             let astray = match sandbox.ip {
                 Some(ip) => !range.contains(ip),
-                // Cut off when the network was replaced.
+                // A sandbox without an address was disconnected when the network was recreated.
                 None => made,
             };
             if sandbox.running && astray {
@@ -98,7 +97,7 @@ impl NetworkState {
     }
 }
 
-/// Notes what is wrong with a part, or that nothing is.
+/// Sets or clears the error of a component.
 pub(super) fn trouble(state: &watch::Sender<NetworkState>, part: Part, why: Option<String>) {
     state.send_if_modified(|state| {
         let before = state.troubles.get(&part).cloned();

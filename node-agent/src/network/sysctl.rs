@@ -1,18 +1,18 @@
-//! Kernel settings that pods' packets need, in the network namespace of this process.
+//! Enables the sysctls that pod traffic needs, in this process's network namespace.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::program;
 
-/// Packets go from link to link. Without it no pod reaches anything beyond its node.
+/// Enables IP forwarding. Without it, pods cannot reach anything outside their node.
 pub(super) const FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 
-/// Packets between pods of one node pass the packet rules too, or answers of a service would come
-/// from the wrong address. There only where the kernel has that part of bridges.
+/// Sends traffic between pods of one node through netfilter. Without it, Service responses would have the wrong source
+/// address. Exists only if `br_netfilter` is loaded.
 pub(super) const BRIDGED: &str = "/proc/sys/net/bridge/bridge-nf-call-iptables";
 
-/// Loads the kernel module that provides `setting`, unless that exists. Docker does not since 27.3.
+/// Loads `br_netfilter` unless `setting` already exists. Docker stopped loading it in version 27.3.
 pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>) {
     if setting.exists() {
         return;
@@ -34,10 +34,10 @@ pub(super) async fn load_br_netfilter(setting: &Path, modprobe: Option<PathBuf>)
     }
 }
 
-/// Turns on what is off, of the settings that the kernel has.
+/// Enables each of the `settings` that exists in this kernel.
 ///
 /// # Errors
-/// What can't be turned on, and why, in words.
+/// A message that lists the settings which could not be enabled.
 pub(super) fn ensure(settings: &[&str]) -> Result<(), String> {
     let there = settings.iter().filter(|path| Path::new(path).exists());
     let troubles: Vec<String> = there.filter_map(|path| turn_on(path).err()).collect();
@@ -53,7 +53,7 @@ fn turn_on(path: &str) -> Result<(), String> {
         return Ok(());
     }
     fs::write(path, "1").map_err(|error| format!("cannot set {path} to 1: {error}"))?;
-    tracing::info!(path, "was off; turned on for pods' packets");
+    tracing::info!(path, "enabled a sysctl that pod traffic needs");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! The node's own address: which one it is, and when it has become another.
+//! Determines the node's IP address and detects when it changes.
 
 use std::future::pending;
 use std::mem::replace;
@@ -13,18 +13,18 @@ use tokio::time::sleep;
 use crate::config::AgentConfig;
 use crate::directory::Known;
 
-/// The time between two looks at whether the address is still the same.
+/// Interval between checks for an address change.
 const LOOK: Duration = Duration::from_secs(3);
 
-/// The address that the user gave, or else the one by which this machine reaches a server.
+/// The configured address, or else the local address that this machine uses to reach a server.
 #[must_use]
 pub fn address(config: &AgentConfig) -> Option<IpAddr> {
     let found = || config.servers.iter().find_map(own_address);
     config.node_ip.or_else(found)
 }
 
-/// Waits until this machine has another address than the one that the node runs with. Never, if the
-/// user gave it.
+/// Waits until the machine's address differs from `held`, and returns the new one. Never completes if the address is
+/// configured.
 pub async fn other_address(
     config: &AgentConfig,
     known: &watch::Receiver<Arc<Known>>,
@@ -37,7 +37,7 @@ pub async fn other_address(
     loop {
         sleep(LOOK).await;
         let servers = known.borrow().given_first();
-        // Names of servers may have to be asked for, which takes its time.
+        // Use a blocking thread: server names may need a DNS lookup.
         let look = move || servers.iter().filter_map(own_address).collect::<Vec<_>>();
         let ways = tokio::task::spawn_blocking(look).await.unwrap_or_default();
         if let Some(new) = lookout.look(&ways) {
@@ -46,18 +46,18 @@ pub async fn other_address(
     }
 }
 
-/// Decides whether the address has become another one.
+/// Debounces address changes.
 #[derive(Debug)]
 struct Lookout {
-    /// The address that the node runs with.
+    /// The address that the node currently uses.
     held: Option<IpAddr>,
-    /// The other one that the last look showed, if it did.
+    /// The different address found by the previous check, if any.
     seen: Option<IpAddr>,
 }
 
 impl Lookout {
-    /// The new address, by the addresses from which the servers can be reached now. It must show
-    /// twice in a row: while links are set up, the way may lead over any of them for a moment.
+    /// Takes the local addresses that currently reach the servers, and returns the new node address if it has changed.
+    /// A new address must appear twice in a row, because routes can briefly use any interface while links come up.
     fn look(&mut self, ways: &[IpAddr]) -> Option<IpAddr> {
         let seen = other_than(self.held, ways);
         let before = replace(&mut self.seen, seen);
@@ -65,8 +65,8 @@ impl Lookout {
     }
 }
 
-/// The first of the addresses, unless the one that is held is still among them. A machine without
-/// any link has only its loopback, which is no address for others.
+/// The first non-loopback address, or `None` if `held` is still in the list. A machine with no link up has only its
+/// loopback address, which other nodes cannot use.
 fn other_than(held: Option<IpAddr>, ways: &[IpAddr]) -> Option<IpAddr> {
     if held.is_some_and(|held| ways.contains(&held)) {
         return None;
@@ -74,8 +74,8 @@ fn other_than(held: Option<IpAddr>, ways: &[IpAddr]) -> Option<IpAddr> {
     ways.iter().copied().find(|way| !way.is_loopback())
 }
 
-/// The address by which this machine reaches a server. Nothing is sent for it. With a server on
-/// this very machine it is the address by which it would reach others.
+/// The local address that this machine uses to reach a server. Sends no packets. For a server on this machine, returns
+/// the address used to reach other hosts.
 fn own_address(server: &Server) -> Option<IpAddr> {
     let towards = |host: &str, port: u16| {
         let any: SocketAddr = (Ipv4Addr::UNSPECIFIED, 0).into();
@@ -87,7 +87,7 @@ fn own_address(server: &Server) -> Option<IpAddr> {
         })
     };
     let found = towards(server.host(), server.port());
-    // 192.0.2.1 is an address of the documentation, and so a stranger to every network.
+    // 192.0.2.1 is reserved for documentation, so it is on no local network and selects the default route.
     match found {
         Some(ip) if ip.is_loopback() => towards("192.0.2.1", 9).or(found),
         other => other,

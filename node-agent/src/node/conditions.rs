@@ -1,4 +1,4 @@
-//! The node's conditions, in Kubernetes' words. Pure.
+//! Computes the node's conditions, with Kubernetes' reasons and messages. Pure.
 
 use serde_json::{Value, json};
 use skiff_api::Millis;
@@ -7,18 +7,18 @@ use super::{Pressure, network_check};
 use crate::network::NetworkState;
 use crate::reconcile::EngineState;
 
-/// What conditions are about.
+/// The inputs of the node's conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// How the engine is.
+    /// Whether Docker is reachable.
     pub engine: EngineState,
-    /// How the pod network is.
+    /// The status of the pod network.
     pub network: NetworkState,
-    /// What is short on the machine.
+    /// Memory and disk pressure.
     pub pressure: Pressure,
 }
 
-/// A condition as it should be.
+/// The desired value of a condition.
 struct Wanted {
     type_: &'static str,
     status: &'static str,
@@ -26,7 +26,8 @@ struct Wanted {
     message: String,
 }
 
-/// All conditions, if one of the agent's own is not as it should be; those of others stay.
+/// The full updated list of conditions, or `None` if the agent's own are already correct. Conditions of other
+/// components are preserved.
 pub(super) fn conditions(health: &Health, found: &Value, now: Millis) -> Option<Value> {
     let mut all: Vec<Value> = found.as_array().cloned().unwrap_or_default();
     let mut changed = false;
@@ -104,7 +105,7 @@ fn wanted(health: &Health) -> [Wanted; 5] {
         None => (
             false,
             "KubeletNotReady",
-            "the container runtime was not asked yet".to_owned(),
+            "the container runtime has not been checked yet".to_owned(),
         ),
     };
     let (no_network, network_reason, network) = health.network.unavailable();

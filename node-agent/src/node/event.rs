@@ -1,11 +1,11 @@
-//! Events about the node itself. Pure.
+//! Builds Events about the node itself. Pure.
 
 use serde_json::{Value, json};
 use skiff_api::Millis;
 
 use crate::servers::MANAGER;
 
-/// An Event about the Node `found`, named `NODE.SUFFIX`, with a type, a reason and a message.
+/// Builds an Event named `NODE.SUFFIX` about the Node object `found`.
 pub(super) fn object(
     node: &str,
     found: &Value,

@@ -1,5 +1,5 @@
-//! What there is to say about the machine: read at the start and whenever its address has become
-//! another one, pressure whenever asked.
+//! The machine's properties for the Node object. They are read at startup and when the IP address changes; memory
+//! pressure is read on demand.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,55 +9,55 @@ use crate::config::{AgentConfig, PODS_MAX};
 use crate::devices;
 use crate::runtime::{Disk, EngineInfo};
 
-/// Less memory than this, in bytes, is pressure. Kubernetes' eviction threshold.
+/// Available memory, in bytes, below which the node reports pressure. Kubernetes' eviction threshold.
 const MEMORY_LOW: u64 = 100 << 20;
 
-/// Where the node's gateway listens.
+/// The annotation with the listen address of the node's gateway.
 pub(super) const GATEWAY: &str = "network.skiff.io/gateway";
 
-/// What the node's object says.
+/// The machine's properties, as reported in the Node object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {
     /// The node's name.
     pub name: String,
-    /// The node's address.
+    /// The node's IP address.
     pub ip: Option<IpAddr>,
     /// The machine's host name.
     pub hostname: String,
-    /// Labels that the user gave.
+    /// The configured node labels.
     pub labels: BTreeMap<String, String>,
-    /// What others must know to send packets to its pods: annotations, those without a value to be
-    /// taken away.
+    /// The annotations that other nodes need to reach this node's pods. `None` means that the annotation must be
+    /// removed.
     pub network: BTreeMap<String, Option<String>>,
-    /// The engine and its machine.
+    /// System information from Docker.
     pub engine: EngineInfo,
-    /// CPU to give, in millicores.
+    /// CPU capacity, in millicores.
     pub cpu_millicores: i64,
-    /// Memory to give, in bytes.
+    /// Memory capacity, in bytes.
     pub memory_bytes: i64,
-    /// Pods to take.
+    /// The maximum number of pods.
     pub pods: u32,
-    /// Devices to give, by what pods call them.
+    /// The number of devices, by resource name.
     pub devices: BTreeMap<String, usize>,
     /// The size of the disk that volumes are on, in bytes.
     pub disk_bytes: u64,
     /// `/etc/machine-id`.
     pub machine_id: String,
-    /// Another one with every boot.
+    /// The kernel's boot id, which changes on every boot.
     pub boot_id: String,
 }
 
-/// What is short on the machine.
+/// The resources that the machine is running low on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Pressure {
-    /// Memory.
+    /// Memory pressure.
     pub memory: bool,
-    /// Disk.
+    /// Disk pressure.
     pub disk: bool,
 }
 
 impl Facts {
-    /// Reads the machine, which has that address.
+    /// Reads the machine's properties. `ip` is the node's address.
     #[must_use]
     pub fn read(config: &AgentConfig, engine: EngineInfo, ip: Option<IpAddr>) -> Self {
         let line = |path: &str| {
@@ -95,14 +95,14 @@ impl Facts {
     }
 }
 
-/// Whether the machine has too little memory left right now.
+/// Whether available memory is below `MEMORY_LOW`.
 pub(super) fn is_short_of_memory() -> bool {
     let text = fs::read_to_string("/proc/meminfo").ok();
     let bytes = text.and_then(|text| available(&text));
     bytes.is_some_and(|bytes| bytes < MEMORY_LOW)
 }
 
-/// The labels that the user gave, without those that only an administrator can set.
+/// The configured labels. Drops, with a warning, those that only an administrator may set.
 fn labels(config: &AgentConfig) -> BTreeMap<String, String> {
     let mut labels = config.labels.clone();
     labels.retain(|label, value| {
@@ -110,8 +110,8 @@ fn labels(config: &AgentConfig) -> BTreeMap<String, String> {
         if !is_own {
             let node = &config.name;
             tracing::warn!(
-                "a node cannot give itself the label {label}; an administrator can: \
-                 skiff label node {node} {label}={value}"
+                "a node cannot set the label {label} on itself; an administrator can run: skiff label \
+                     node {node} {label}={value}"
             );
         }
         is_own

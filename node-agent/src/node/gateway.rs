@@ -1,4 +1,4 @@
-//! A node's gateway that no administrator has approved: what it lacks, and which command helps. Pure.
+//! The warning for a gateway that no administrator has approved yet. Pure.
 
 use serde_json::Value;
 use skiff_api::Millis;
@@ -7,7 +7,7 @@ use skiff_api::gateway::APPROVED;
 use super::Facts;
 use super::facts::GATEWAY;
 
-/// What to tell, if the node runs a gateway and its object, as found, does not approve it.
+/// The warning message, if the node runs a gateway and the Node object `found` lacks the approval label.
 pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
     let labels = found.pointer("/metadata/labels");
     let approved = labels.and_then(|labels| labels.get(APPROVED));
@@ -16,13 +16,13 @@ pub(super) fn unapproved(facts: &Facts, found: &Value) -> Option<String> {
     let name = &facts.name;
     (runs && !is_approved).then(|| {
         format!(
-            "the gateway of this node may read no certificates and is not asked about canaries until \
-             an administrator approves it: skiff label node {name} {APPROVED}=true"
+            "this node's gateway cannot read TLS certificates and its canary statistics are ignored until \
+                 an administrator approves it: skiff label node {name} {APPROVED}=true"
         )
     })
 }
 
-/// The same as an event about the node. Its name is always the same, so there is one of it.
+/// The warning as an Event about the node. Its name is fixed, so it is never duplicated.
 pub(super) fn event(facts: &Facts, found: &Value, message: &str, now: Millis) -> Value {
     let note = ("Warning", "GatewayNotApproved", message);
     super::event::object(&facts.name, found, "gateway-not-approved", note, now)

@@ -1,28 +1,29 @@
-//! The verdict of the network checks as a node condition, and its changes as Events. Pure.
+//! Converts the result of the network checks into a node condition, and its changes into Events. Pure.
 
 use serde_json::Value;
 use skiff_api::json::{condition, text};
 use skiff_network::check::Verdict;
 
-/// True while a check fails. It sets no taint: one firewall rule can fail the checks of every node.
+/// The condition is true while a check fails. It sets no taint, because one firewall rule can fail the checks of every
+/// node.
 pub(super) const CONDITION: &str = "NetworkDegraded";
 
 const PASSED: &str = "NetworkChecksPassed";
 
-/// The longest message of an Event, in characters.
+/// Maximum length of an Event message, in characters.
 const EVENT_MESSAGE_MAX: usize = 1024;
 
-/// The condition's status, reason and message; none leaves it as it is.
+/// The condition's status, reason and message; `None` leaves the condition unchanged.
 pub(super) fn wanted(verdict: &Verdict) -> Option<(&'static str, &'static str, String)> {
     match verdict {
         Verdict::Pending => None,
         Verdict::Unavailable(why) => Some(("Unknown", "NetworkChecksOff", why.clone())),
-        Verdict::Passed => Some(("False", PASSED, "no network check fails".to_owned())),
+        Verdict::Passed => Some(("False", PASSED, "all network checks pass".to_owned())),
         Verdict::Failed { reason, message } => Some(("True", reason, message.clone())),
     }
 }
 
-/// The type, reason and message of the Event that is due when the verdict is written to the Node `found`.
+/// The type, reason and message of the Event to create, if `verdict` changes the condition on the Node `found`.
 pub(super) fn event(
     verdict: &Verdict,
     found: &Value,

@@ -1,4 +1,4 @@
-//! What the node's object says, as JSON: what differs from what the servers have. Pure.
+//! Computes the JSON merge patches that bring the Node object up to date. Pure.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use skiff_network::check;
 use super::Facts;
 use super::conditions::{Health, conditions};
 
-/// The version of Kubernetes whose agent this behaves as, and our own.
+/// The reported kubelet version: the Kubernetes version that the agent emulates, plus Skiff's version.
 const KUBELET_VERSION: &str = concat!("v1.33.0-skiff", env!("CARGO_PKG_VERSION"));
 
 fn labels(facts: &Facts) -> BTreeMap<String, String> {
@@ -20,19 +20,19 @@ fn labels(facts: &Facts) -> BTreeMap<String, String> {
     labels
 }
 
-/// The agent's annotations; one without a value must not be there.
+/// The annotations that the agent manages. `None` means that the annotation must be removed.
 fn annotations(facts: &Facts) -> BTreeMap<String, Option<String>> {
     let mut annotations = facts.network.clone();
-    // Agents of before left one that said too much: with it, somebody else could pass for them.
+    // Older agents published their id here, which allowed others to impersonate them.
     annotations.insert("skiff.io/agent-id".into(), None);
-    // What the agent before it said when it ended: here is the next one.
+    // Clear the previous agent's shutdown notice, since its successor is now running.
     annotations.insert(BACK_WITHIN.into(), None);
     annotations.insert(skiff_api::grace::STOPPING.into(), None);
     annotations
 }
 
-/// The merge patch that brings the agent's labels and annotations to what they should be; none if
-/// they are. What others have put there stays.
+/// The merge patch for the agent's labels and annotations; `None` if they are up to date. Those set by others are
+/// preserved.
 #[must_use]
 pub fn changes(facts: &Facts, found: &Value) -> Option<Value> {
     let differing = |field: &str, wanted: BTreeMap<String, Option<String>>| {
@@ -56,11 +56,11 @@ pub fn changes(facts: &Facts, found: &Value) -> Option<Value> {
     Some(json!({"metadata": {"labels": labels, "annotations": annotations}}))
 }
 
-/// The merge patch that brings the status to what it should be; none if it is.
+/// The merge patch for the Node's status; `None` if it is up to date.
 #[must_use]
 pub fn status(facts: &Facts, health: &Health, found: &Value, now: Millis) -> Option<Value> {
     let resources = resources(facts);
-    // In a merge patch what is gone must be said.
+    // A merge patch removes a resource only if it is set to null explicitly.
     let with_gone = |field: &str| {
         let found = found.pointer(&format!("/status/{field}"));
         let found = found.and_then(Value::as_object).into_iter().flatten();
@@ -99,7 +99,7 @@ fn resources(facts: &Facts) -> Map<String, Value> {
     usual.into_iter().chain(devices).collect()
 }
 
-/// As Kubernetes writes a node's memory.
+/// Formats bytes in `Ki`, as Kubernetes does for a node's memory.
 fn kibibytes(bytes: i64) -> String {
     format!("{}Ki", bytes / 1024)
 }

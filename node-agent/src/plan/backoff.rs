@@ -1,7 +1,7 @@
-//! When a container that ended is started again: Kubernetes' restart policy and back-off.
+//! Decides when an exited container is restarted, by Kubernetes' restart policy and back-off.
 //!
-//! The back-off is read off the runtime: the time between the end of the attempt before and the
-//! start of the newest is the wait of last time. So it survives the agent.
+//! The previous back-off is derived from the runtime's timestamps: it is the gap between the previous attempt's exit
+//! and the newest attempt's start. The back-off therefore survives an agent restart.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::pod::{DesiredPod, Part, RestartPolicy, Role};
 use crate::runtime::ContainerState;
 use crate::sight::Sight;
 
-/// A container that ran this long is no longer in a crash loop. Kubernetes'.
+/// A container that ran this long has its back-off reset, as in Kubernetes.
 const RECOVERED: Duration = Duration::from_secs(600);
 
-/// Whether a container that has ended with `code` is to be started again.
+/// Whether the restart policy restarts a container that exited with `code`.
 pub(super) fn will_restart(pod: &DesiredPod, part: &Part, code: i64) -> bool {
     let policy = match part.role {
         Role::Sidecar => RestartPolicy::Always,
@@ -32,8 +32,8 @@ pub(super) fn will_restart(pod: &DesiredPod, part: &Part, code: i64) -> bool {
     }
 }
 
-/// The wait that the newest attempt at a container is in, and when it is over; none if it has not
-/// ended or its restart is due at once.
+/// The current back-off of a container's newest attempt, and when it ends. `None` if the container has not exited or
+/// can restart immediately.
 #[must_use]
 pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, Millis)> {
     let latest = sight.latest(name)?;
@@ -45,7 +45,7 @@ pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, 
     else {
         return None;
     };
-    // A container that ended with its sandbox, as at a restart of the machine, has not crashed.
+    // A container that exited with its sandbox, as in a reboot, did not crash and gets no back-off.
     sight
         .sandbox()
         .filter(|sandbox| sandbox.id == latest.sandbox)?;
@@ -59,8 +59,8 @@ pub fn restart_due(sight: &Sight, name: &str, now: Millis) -> Option<(Duration, 
     (!pause.is_zero()).then(|| (pause, due(finished_at, pause, now)))
 }
 
-/// The wait before the attempt that follows number `attempt`, which ran for `ran` after a wait of
-/// `waited`. A wait that was long for other reasons counts for no more than the attempts explain.
+/// The back-off after attempt number `attempt`, which ran for `ran` after a delay of `waited`. Capped by the attempt
+/// number, because `waited` may have been long for unrelated reasons.
 fn pause(attempt: u32, ran: Duration, waited: Duration) -> Duration {
     if attempt == 0 || ran >= RECOVERED {
         return Duration::ZERO;

@@ -1,5 +1,5 @@
-//! What has run already. A container that is not there may have run all the same: people remove ended
-//! containers behind the agent's back, and `docker container prune` does so every night.
+//! Determines which containers have already run. A missing container may still have run, because users and `docker
+//! container prune` remove exited containers without the agent's knowledge.
 
 use super::backoff::will_restart;
 use super::exit_code;
@@ -7,8 +7,8 @@ use crate::pod::{DesiredPod, Part, Role};
 use crate::runtime::{ContainerState, ObservedContainer, SandboxId};
 use crate::sight::Sight;
 
-/// Whether an init container has done its work in a sandbox. It has succeeded there, or a container
-/// was started there that comes after it, which is proof enough.
+/// Whether an init container has completed in this sandbox: it exited with 0 there, or a later container was started
+/// there.
 #[must_use]
 pub fn init_is_done(
     pod: &DesiredPod,
@@ -27,22 +27,22 @@ pub fn init_is_done(
     own == Some(0) || later.any(was_started)
 }
 
-/// The exit code of the newest attempt at a container, if it has ended. If nothing is left of the
-/// container, this is what the servers know.
+/// The exit code of a container's newest attempt, if it has exited. Falls back to the pod's status if the container was
+/// removed.
 #[must_use]
 pub fn last_exit(sight: &Sight, part: &Part) -> Option<i64> {
     let latest = sight.latest(&part.name);
     latest.map_or(part.known_exit, exit_code)
 }
 
-/// Whether a container has ended and will be started again.
+/// Whether a container has exited and will be restarted.
 #[must_use]
 pub fn returns(pod: &DesiredPod, sight: &Sight, part: &Part, ended: &ObservedContainer) -> bool {
     let is_renewed = sight.renewed.contains(&ended.id);
     exit_code(ended).is_some_and(|code| is_renewed || will_restart(pod, part, code))
 }
 
-/// Whether a container has ended and will not be started again.
+/// Whether a container has exited and will not be restarted.
 #[must_use]
 pub fn is_finished(pod: &DesiredPod, sight: &Sight, part: &Part) -> bool {
     let ended = last_exit(sight, part);

@@ -1,4 +1,4 @@
-//! The part of the plan that makes a pod run: sandbox, init containers in order, then the others.
+//! Computes the actions that start a pod: the sandbox, the init containers in order, then the main containers.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::resize;
 use crate::runtime::{ContainerState, ObservedContainer, SandboxId};
 use crate::sight::{Sight, is_running};
 
-/// Whether the next container in line may start now.
+/// Whether the next container in the start order may start now.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Line {
     Moves,
@@ -22,12 +22,12 @@ struct Starter<'a> {
     world: &'a World<'a>,
     pod: &'a DesiredPod,
     sight: &'a Sight,
-    /// The sandbox that runs; none while one is to be made.
+    /// The running sandbox; `None` if one must be created.
     sandbox: Option<&'a SandboxId>,
     plan: PodPlan,
 }
 
-/// The steps that bring a pod's containers to running.
+/// The actions that get a pod's containers running.
 pub(super) fn containers(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> PodPlan {
     let sandbox = sight.sandbox().map(|sandbox| &sandbox.id);
     let mut starter = Starter {
@@ -43,8 +43,8 @@ pub(super) fn containers(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> 
         starter.remove_sandboxes(|id| Some(id) != sandbox);
         return starter.plan;
     }
-    // One is left behind by each start that fails. The newest stays until another one runs: its
-    // number says which attempt is next.
+    // Each failed start leaves a dead sandbox. Keep the newest until a new one runs, because it determines the next
+    // attempt number.
     let newest = sight.sandboxes.last().map(|sandbox| &sandbox.id);
     starter.remove_sandboxes(|id| Some(id) != newest);
     if starter.start_sandbox() {
@@ -55,8 +55,8 @@ pub(super) fn containers(world: &World<'_>, pod: &DesiredPod, sight: &Sight) -> 
 }
 
 impl<'a> Starter<'a> {
-    /// Containers that outlived their sandbox have no network, and must not meet their successors. Nor must those
-    /// that somebody has started again behind the agent's back.
+    /// Stops containers that outlived their sandbox: they have no network and must not run beside their replacements.
+    /// Also stops old attempts that were restarted outside the agent.
     fn clear_lost(&mut self) {
         let is_newest = |container: &ObservedContainer| {
             let newest = self.sight.latest(&container.container.name);
@@ -102,7 +102,7 @@ impl<'a> Starter<'a> {
         if self.inits() == Line::Moves {
             self.mains();
         }
-        // Ephemeral containers do not wait in line: a pod that is stuck there is worth debugging.
+        // Ephemeral containers do not wait for init containers, so that a pod stuck in init can be debugged.
         for part in &self.pod.parts {
             if part.role == Role::Ephemeral
                 && part.attempts_known == 0
@@ -113,9 +113,9 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Init containers and sidecars, one after the other.
+    /// Starts the init containers and sidecars in order. Returns whether the main containers may start.
     fn inits(&mut self) -> Line {
-        // Sidecars hold nobody up any more once a main container has been started here.
+        // Once a main container has started in this sandbox, sidecars no longer block later containers.
         let begun = self.pod.parts.iter().any(|part| {
             part.role == Role::Main
                 && self
@@ -137,7 +137,7 @@ impl<'a> Starter<'a> {
         Line::Moves
     }
 
-    /// An init container whose work is not done.
+    /// Starts or restarts an init container that has not completed.
     fn init(&mut self, part: &Part) -> Line {
         match self.current(part) {
             Some(container) if is_running(container) => {}
@@ -175,7 +175,7 @@ impl<'a> Starter<'a> {
                 Some(container) if is_running(container) && self.is_current(container) => {
                     self.keep_running(part, container);
                 }
-                // It was running in a sandbox that is lost, and has been told to stop above.
+                // It is running in a dead sandbox, and `clear_lost` has already scheduled its stop.
                 Some(container) if is_running(container) => {
                     self.start(part);
                 }
@@ -188,8 +188,8 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Ends a running container that was condemned or whose definition changed; the pass after
-    /// that starts it again. Says whether it may stay.
+    /// Stops a running container whose probe failed or whose definition changed; the next pass restarts it. Returns
+    /// whether the container keeps running.
     fn keep_running(&mut self, part: &Part, container: &ObservedContainer) -> bool {
         let verdict = self.world.health.of(part, &container.id);
         let why = if *container.spec_hash != *part.hash {
@@ -205,7 +205,7 @@ impl<'a> Starter<'a> {
         false
     }
 
-    /// Gives a running container the resources that it asks for.
+    /// Resizes a running container if its requested resources have changed.
     fn resize(&mut self, part: &Part, container: &ObservedContainer) {
         if let Some(resources) = resize::due(self.pod, part, container)
             && self.may_try(resize::RESIZE)
@@ -215,7 +215,7 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Starts a container that has ended, when its back-off is over.
+    /// Restarts an exited container when its back-off is over, or immediately if its definition changed.
     fn restart(&mut self, part: &Part) {
         let changed = self
             .sight
@@ -229,7 +229,8 @@ impl<'a> Starter<'a> {
         }
     }
 
-    /// Starts a container anew, unless its last failure is too recent. Says whether it does.
+    /// Starts a new attempt of a container, unless it is backing off after a failed start. Returns whether it is
+    /// started.
     fn start(&mut self, part: &Part) -> bool {
         if !self.may_try(&part.name) {
             return false;
@@ -238,7 +239,7 @@ impl<'a> Starter<'a> {
         let seen = latest.map_or(0, |container| container.container.attempt.saturating_add(1));
         let mut attempt = seen.max(part.attempts_known);
         if let Some(container) = latest.filter(|c| c.state == ContainerState::Created) {
-            // It was never started, so its number is free again.
+            // This attempt was created but never started, so its number can be reused.
             self.plan
                 .actions
                 .push(Action::RemoveContainer(container.id.clone()));
@@ -267,7 +268,7 @@ impl<'a> Starter<'a> {
         self.plan.wake_at = Some(self.plan.wake_at.map_or(at, |earlier| earlier.min(at)));
     }
 
-    /// The newest attempt at a container, if it was made in the sandbox that runs.
+    /// The container's newest attempt, if it belongs to the running sandbox.
     fn current(&self, part: &Part) -> Option<&'a ObservedContainer> {
         self.sight
             .latest(&part.name)

@@ -1,5 +1,4 @@
-//! The verdicts of all probes, and the tasks that write them: one per running container that has
-//! probes, for as long as it runs.
+//! Holds the results of all probes, and manages the probe tasks: one for each running container that has probes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,18 +20,18 @@ use crate::pod::{DesiredPod, Part, Pods};
 use crate::runtime::{ContainerId, ContainerState, ObservedContainer, Runtime};
 use crate::sight::{Sight, Sights};
 
-/// An Engine's list shows a container that has ended as running for no longer. One that runs then was started
-/// again by somebody.
+/// The longest that Docker's list shows an exited container as running. A container still listed as running after this
+/// was restarted outside the agent.
 const LISTED_MAX: Duration = Duration::from_secs(30);
 
-/// Verdicts, written by probers and read by the pass that they wake.
+/// Probe results, written by the probe tasks and read by the reconciler.
 #[derive(Debug)]
 pub(super) struct Board {
     health: Mutex<Health>,
     wake: Arc<Notify>,
-    /// An end was noted that nobody has taken up yet.
+    /// A container exit was recorded that the reconciler has not handled yet.
     ends: AtomicBool,
-    /// The engine's events broke off, and nobody has taken that up yet.
+    /// Docker's event stream broke, and the reconciler has not handled that yet.
     broken: AtomicBool,
 }
 
@@ -41,7 +40,7 @@ impl Board {
         self.lock().verdicts.insert(id.clone(), verdict);
     }
 
-    /// Changes a verdict, and wakes whoever decides if that made a difference.
+    /// Updates a container's results, and wakes the reconciler if they changed.
     pub(super) fn change(&self, id: &ContainerId, change: impl FnOnce(&mut Verdict)) {
         let mut health = self.lock();
         let Some(verdict) = health.verdicts.get_mut(id) else {
@@ -54,7 +53,7 @@ impl Board {
         }
     }
 
-    /// Returns whether the container was ready.
+    /// Marks a container as not ready. Returns whether it was ready.
     fn withdraw_readiness(&self, id: &ContainerId) -> bool {
         let mut health = self.lock();
         let verdict = health.verdicts.get_mut(id);
@@ -71,28 +70,28 @@ impl Board {
     }
 }
 
-/// Takes the runtime's word that containers have ended. Cheap to clone.
+/// Records container exits reported by the runtime. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Endings(Arc<Board>);
 
 impl Endings {
-    /// This one has.
+    /// Records that a container has exited.
     pub fn note(&self, id: ContainerId) {
         self.0.end(id);
     }
 
-    /// The engine tells of no more.
+    /// Records that Docker's event stream has broken.
     pub fn note_break(&self) {
         self.0.broken.store(true, Ordering::Release);
     }
 }
 
-/// Knows which containers are in their `postStart` hook. Cheap to clone.
+/// Tracks which containers are running their `postStart` hook. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Hooks(Arc<Board>);
 
 impl Hooks {
-    /// This one's hook is about to run: until it has, the container is not ready, nor is it probed.
+    /// Marks a container's hook as running. Until the guard is dropped, the container is neither ready nor probed.
     #[must_use]
     pub fn begin(&self, id: &ContainerId) -> Hooked {
         self.0.lock().hooked.insert(id.clone());
@@ -103,7 +102,7 @@ impl Hooks {
     }
 }
 
-/// A `postStart` hook that is not over; it is as soon as this is dropped.
+/// Guard for a running `postStart` hook. Dropping it marks the hook as finished.
 #[derive(Debug)]
 pub struct Hooked {
     board: Arc<Board>,
@@ -121,11 +120,11 @@ impl Drop for Hooked {
 struct Task {
     _handle: AbortOnDropHandle<()>,
     recheck: Arc<Notify>,
-    /// The last version of the pod that called for a recheck.
+    /// The pod's `resourceVersion` at the last recheck.
     rechecked: Option<String>,
 }
 
-/// The probes of a node.
+/// The probes of all containers on this node.
 pub struct Probes {
     runtime: Arc<dyn Runtime>,
     events: Events,
@@ -134,7 +133,7 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// No probes yet; `wake` is notified when a verdict changes.
+    /// Creates an empty set. `wake` is notified when a probe result changes.
     #[must_use]
     pub fn new(runtime: Arc<dyn Runtime>, events: Events, wake: Arc<Notify>) -> Self {
         let board = Arc::new(Board {
@@ -151,35 +150,35 @@ impl Probes {
         }
     }
 
-    /// Where the runtime's word goes that a container has ended: from then on it is not ready.
+    /// The handle for reporting container exits. A reported container immediately stops being ready.
     #[must_use]
     pub fn endings(&self) -> Endings {
         Endings(Arc::clone(&self.board))
     }
 
-    /// Where it is kept which containers are in their `postStart` hook.
+    /// The handle for tracking `postStart` hooks.
     #[must_use]
     pub fn hooks(&self) -> Hooks {
         Hooks(Arc::clone(&self.board))
     }
 
-    /// Whether containers have ended since this was asked last.
+    /// Whether any container has exited since the last call.
     pub fn take_ends(&self) -> bool {
         self.board.ends.swap(false, Ordering::Acquire)
     }
 
-    /// Whether the engine's events have broken off since this was asked last.
+    /// Whether Docker's event stream has broken since the last call.
     pub fn take_break(&self) -> bool {
         self.board.broken.swap(false, Ordering::Acquire)
     }
 
-    /// The verdicts so far.
+    /// A snapshot of the current probe results.
     #[must_use]
     pub fn health(&self) -> Health {
         self.board.lock().clone()
     }
 
-    /// Begins probing what runs now, and ends probing what does not.
+    /// Starts probing newly running containers, and stops probing those that no longer run.
     pub fn sync(&mut self, desired: &Pods, sights: &Sights, node_ip: Option<IpAddr>, now: Millis) {
         let mut running = BTreeMap::new();
         let mut kept = BTreeSet::new();
@@ -196,7 +195,7 @@ impl Probes {
                     continue;
                 };
                 kept.insert(container.id.clone());
-                // A terminating pod is not probed: it keeps its readiness, but does not get it back.
+                // A terminating pod is not probed. It keeps its readiness, but cannot regain it.
                 if pod.deletion.is_some() || hooked.contains(&container.id) {
                     if part.has_readiness && is_doubted(pod) {
                         self.board.withdraw_readiness(&container.id);
@@ -223,7 +222,8 @@ impl Probes {
             .retain(|id, at| kept.contains(id) && at.elapsed() < LISTED_MAX);
     }
 
-    /// Makes a container pass its readiness probe again, once for each version of its pod.
+    /// Marks a container unready until it passes its readiness probe again. Happens at most once per `resourceVersion`
+    /// of its pod.
     fn recheck(&self, task: &mut Task, pod: &DesiredPod, id: &ContainerId) {
         let version = pod.wire.metadata.resource_version.clone();
         let version = Some(version.unwrap_or_default());
@@ -275,7 +275,7 @@ impl Probes {
             rechecked: None,
             _handle: AbortOnDropHandle::new(tokio::spawn(prober.run(known))),
         };
-        // What an earlier agent found out keeps a pod in its services, but does not put it there.
+        // A previous agent's result may keep a Ready pod in its Services, but must not make an unready pod Ready.
         if part.has_readiness && ready_condition(pod).is_none_or(|ready| ready.status != "True") {
             self.recheck(&mut task, pod, &observed.id);
         }
@@ -288,13 +288,13 @@ fn ready_condition(pod: &DesiredPod) -> Option<&PodCondition> {
     conditions.iter().find(|one| one.type_ == "Ready")
 }
 
-/// Whether the servers have taken the pod out of its services because they lost touch with this node.
+/// Whether the servers marked the pod unready because this node was unreachable.
 fn is_doubted(pod: &DesiredPod) -> bool {
     ready_condition(pod).is_some_and(|ready| ready.reason.as_deref() == Some("NodeNotReady"))
 }
 
-/// Where a container's verdict begins: an agent that restarts does not make pods unready that the
-/// servers know as ready.
+/// A container's initial results, taken from the pod's status, so that an agent restart does not make ready pods
+/// unready.
 fn known(pod: &DesiredPod, part: &Part, id: &ContainerId) -> Verdict {
     let status = pod.known_status(&part.name).filter(|status| {
         status

@@ -1,15 +1,15 @@
-//! Counts results of a probe until they come to a verdict. Pure.
+//! Counts consecutive probe results against the success and failure thresholds. Pure.
 
-/// How many results in a row make a verdict.
+/// How many consecutive results decide a probe's outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Thresholds {
-    /// Successes.
+    /// The probe's `successThreshold`.
     pub success: u32,
-    /// Failures.
+    /// The probe's `failureThreshold`.
     pub failure: u32,
 }
 
-/// Results in a row.
+/// Counts consecutive identical results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     last: Option<bool>,
@@ -17,7 +17,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// For a probe that has been passing: one more success confirms it.
+    /// The state of a probe that has been passing, so that one more success confirms it.
     #[must_use]
     pub const fn passing() -> Self {
         Self {
@@ -26,8 +26,7 @@ impl Tally {
         }
     }
 
-    /// Counts a result. Says what the results in a row come to, from the moment that they are
-    /// enough.
+    /// Counts one result. Returns the outcome whenever the consecutive results have reached their threshold.
     #[must_use]
     pub fn count(&mut self, success: bool, thresholds: Thresholds) -> Option<bool> {
         self.in_a_row = if self.last == Some(success) {

@@ -1,5 +1,5 @@
-//! Work under way: at most one piece per pod, so that no pod waits for another. Nothing here knows
-//! what the work is.
+//! Tracks the running task of each pod: at most one per pod, so that pods never wait for each other. Independent of
+//! what the tasks do.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,32 +10,32 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::work::Outcome;
 
-/// Work under way, by pod.
+/// The running tasks, by pod uid.
 #[derive(Default)]
 pub(super) struct Flights {
     tasks: JoinSet<Outcome>,
     pods: BTreeMap<Arc<str>, Flight>,
-    /// What is done beside it, by pod.
+    /// Background tasks that run alongside the main one, by pod uid.
     aside: BTreeMap<Arc<str>, AbortOnDropHandle<()>>,
 }
 
 struct Flight {
     task: AbortHandle,
-    /// How long the containers that it ends may take; none if it starts things.
+    /// The longest grace period of the containers that the task stops; `None` if it starts anything.
     patience: Option<Duration>,
 }
 
-/// Work that has ended.
+/// A task that has finished.
 pub(super) struct Landed {
     pub(super) uid: Arc<str>,
-    /// How; none if it was broken off.
+    /// The task's outcome; `None` if it was aborted or panicked.
     pub(super) outcome: Option<Outcome>,
 }
 
 impl Flights {
-    /// Whether work on a pod may begin; not while other work on it is under way. If the pod has to
-    /// `end` within a time, work is broken off that starts it or takes longer: an image that nobody
-    /// wants any more may take minutes to pull.
+    /// Whether a new task may start for the pod, which requires that none is running. If the pod must stop within
+    /// `end`, aborts a running task that starts containers or has a longer grace period: an image pull, for example,
+    /// can take minutes.
     pub(super) fn may_begin(&self, uid: &str, end: Option<Duration>) -> bool {
         let Some(flight) = self.pods.get(uid) else {
             return true;
@@ -47,7 +47,7 @@ impl Flights {
         false
     }
 
-    /// Sets off work on a pod that has none under way.
+    /// Spawns a task for a pod that has none running.
     pub(super) fn begin(
         &mut self,
         uid: Arc<str>,
@@ -58,13 +58,13 @@ impl Flights {
         self.pods.insert(uid, Flight { task, patience });
     }
 
-    /// Whether work on a pod is under way.
+    /// Whether the pod has a running task.
     pub(super) fn is_under_way(&self, uid: &str) -> bool {
         self.pods.contains_key(uid)
     }
 
-    /// Sets off work for a pod that nothing waits for, unless the last of it is not done: a disk
-    /// that hangs holds a thread for ever, and shall not get another one each time.
+    /// Spawns a background task for a pod, unless the previous one is still running. A hung disk blocks a thread
+    /// forever, so such tasks must not pile up.
     pub(super) fn aside(
         &mut self,
         uid: &Arc<str>,
@@ -75,7 +75,7 @@ impl Flights {
         task.or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(work)));
     }
 
-    /// Waits for work to end, and returns all that has. Cancel-safe.
+    /// Waits for a task to finish, and returns all finished tasks. Cancel-safe.
     pub(super) async fn landed(&mut self) -> Vec<Landed> {
         let Some(first) = self.tasks.join_next_with_id().await else {
             return std::future::pending().await;
@@ -92,7 +92,7 @@ impl Flights {
             Ok((id, outcome)) => (id, Some(outcome)),
             Err(error) => {
                 if error.is_panic() {
-                    tracing::error!(%error, "work on a pod panicked; it is planned again");
+                    tracing::error!(%error, "a pod task panicked; will retry");
                 }
                 (error.id(), None)
             }

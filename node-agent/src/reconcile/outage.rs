@@ -1,7 +1,7 @@
-//! Whether the engine is there, and what is said of pods while it is not.
+//! Detects Docker outages and reports pod statuses during them.
 //!
-//! An engine that starts takes connections long before it answers them, and so does a socket that systemd
-//! holds for it. So it also counts as away when its events have broken off and it answers nothing.
+//! A starting Docker daemon accepts connections long before it responds, and so does a systemd activation socket.
+//! Docker therefore also counts as down when its event stream has broken and it does not respond to a ping.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,15 +19,15 @@ use crate::probe::Endings;
 use crate::runtime::{Observed, Runtime, RuntimeError};
 use crate::{memory::Health, sight::Sight};
 
-/// While a list is not answered, ends of containers are looked for this often.
+/// Interval between checks for container exits while a list request is pending. Also the ping timeout.
 const ANSWER_WITHIN: Duration = Duration::from_millis(500);
 
-/// What has happened since the engine's last answer.
+/// The state of the current outage. Reset whenever Docker responds to a list request.
 #[derive(Default)]
 pub(super) struct Outage {
-    /// It counts as away.
+    /// Whether Docker counts as down.
     is_on: bool,
-    /// The pods whose loss of a container was reported. A later report would undo the mark of a lost pod.
+    /// Pods already reported as having lost a container. A second report could overwrite the servers' `NodeLost` mark.
     reported: BTreeSet<Arc<str>>,
 }
 
@@ -37,7 +37,8 @@ impl Outage {
     }
 }
 
-/// Turns what the engine and the kernel tell into wake-ups. An engine that goes or comes is one as well.
+/// Turns Docker events and the kernel's exit notifications into wake-ups. Losing or retrying the event stream wakes the
+/// reconciler too.
 pub(crate) async fn listen(runtime: Arc<dyn Runtime>, endings: Endings, wake: Arc<Notify>) {
     let exits = runtime.exits().for_each(|id| {
         endings.note(id);
@@ -63,7 +64,7 @@ pub(crate) async fn listen(runtime: Arc<dyn Runtime>, endings: Endings, wake: Ar
 }
 
 impl Reconciler {
-    /// Asks the engine what exists, and shows how it is.
+    /// Lists the sandboxes and containers, and publishes whether Docker is reachable.
     pub(super) async fn list(&self, between: &mut Between) -> Result<Observed, RuntimeError> {
         let (mut list, mut is_broken) = (self.tools.runtime.list(), false);
         loop {
@@ -80,7 +81,7 @@ impl Reconciler {
                     return Err(error);
                 }
                 Err(_) if between.outage.is_on || (is_broken && !self.answers().await) => {
-                    let why = "it has closed its connection and does not answer";
+                    let why = "Docker closed its connection and does not respond";
                     self.report_outage(between, why.into());
                 }
                 Err(_) => self.report_ends(between),
@@ -93,7 +94,7 @@ impl Reconciler {
         matches!(ping.await, Ok(Ok(())))
     }
 
-    /// Says that the engine is away, and which pods have lost a container since the last list.
+    /// Marks Docker as down, and reports the pods that have lost a container since the last list.
     fn report_outage(&self, between: &mut Between, why: String) {
         between.outage.is_on = true;
         self.show_engine(Err(why));
@@ -108,7 +109,7 @@ impl Reconciler {
         let hit: Vec<&DesiredPod> = hit.map(|(_, pod)| &**pod).collect();
         let now = (self.tools.clock)();
         for (pod, mut status) in self.statuses_of(between, hit.into_iter(), &view.sights, now) {
-            // Other pods may have done their work: only the engine can tell.
+            // Under other restart policies the pod may have completed, which only Docker can tell.
             if pod.restart == RestartPolicy::Always {
                 strand(&mut status);
             }
@@ -121,9 +122,11 @@ impl Reconciler {
             let changed = known.as_ref().map(Result::is_ok) != Some(state.is_ok());
             if changed {
                 match &state {
-                    Ok(()) if known.is_some() => tracing::info!("the engine answers again"),
+                    Ok(()) if known.is_some() => tracing::info!("Docker is reachable again"),
                     Ok(()) => {}
-                    Err(error) => tracing::error!(error, "the engine is away; pods are left alone"),
+                    Err(error) => {
+                        tracing::error!(error, "Docker is unreachable; pods are left unchanged")
+                    }
                 }
                 *known = Some(state);
             }
@@ -132,7 +135,7 @@ impl Reconciler {
     }
 }
 
-/// Whether a container has ended that the pod needs to be ready.
+/// Whether a container that the pod's readiness depends on has exited.
 fn has_lost_container(pod: &DesiredPod, sight: &Sight, health: &Health) -> bool {
     let lasting = |part: &&Part| matches!(part.role, Role::Main | Role::Sidecar);
     let parts = pod.parts.iter().filter(lasting);
@@ -146,11 +149,11 @@ fn is_lost(pod: &DesiredPod) -> bool {
     status.is_some_and(|status| status.reason.as_deref() == Some(NODE_LOST))
 }
 
-/// Gives the reason for which a pod that is not ready is replaced elsewhere.
+/// Sets the reason on a false Ready condition that makes the servers replace the pod on another node.
 fn strand(status: &mut PodStatus) {
     let mut conditions = status.conditions.iter_mut().flatten();
     if let Some(ready) = conditions.find(|one| one.type_ == "Ready" && one.status == "False") {
         ready.reason = Some(STRANDED.into());
-        ready.message = Some("a container has ended, and its engine is away".into());
+        ready.message = Some("a container has exited, and Docker is unreachable".into());
     }
 }

@@ -1,5 +1,5 @@
-//! Steps that are planned again as soon as they are done: they failed for a reason that nobody keeps,
-//! or had no effect. They are not repeated faster and faster, but slower and slower.
+//! Exponential back-off for actions that are computed again right after being executed, because they had no effect or
+//! failed without a recorded failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,30 +9,30 @@ use tokio::time::Instant;
 
 use crate::plan::Action;
 
-/// The wait before steps are done again for the first time; doubled each time…
+/// Delay before the first repeat. Doubles with each further repeat.
 const WAIT_MIN: Duration = Duration::from_millis(250);
-/// …up to this: whatever it was that failed is tried soon after it works again.
+/// Maximum delay. Short, so that a retry follows soon after the cause is fixed.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// What was done last, by pod.
+/// The most recently executed actions, by pod uid.
 #[derive(Default)]
 pub(super) struct Repeats(BTreeMap<Arc<str>, Last>);
 
 struct Last {
     actions: Vec<Action>,
     ended: Instant,
-    /// How long to wait for the next time.
+    /// The delay before the same actions may run again.
     wait: Duration,
 }
 
 impl Repeats {
-    /// Until when steps have to wait; nothing if they may be done now.
+    /// When these actions may run again; `None` if they may run now.
     pub(super) fn due(&self, uid: &str, actions: &[Action], now: Instant) -> Option<Instant> {
         let last = self.0.get(uid).filter(|last| last.actions == actions)?;
         Some(last.ended + last.wait).filter(|due| *due > now)
     }
 
-    /// Steps begin. That counts as their end too, until that is known.
+    /// Records that actions have started. The start time stands in for the end time until they finish.
     pub(super) fn begun(&mut self, uid: &Arc<str>, actions: &[Action], now: Instant) {
         let last = self.0.get(uid).filter(|last| last.actions == actions);
         let wait = last.map_or(WAIT_MIN, |last| (last.wait * 2).min(WAIT_MAX));
@@ -44,14 +44,14 @@ impl Repeats {
         self.0.insert(Arc::clone(uid), last);
     }
 
-    /// Steps have ended.
+    /// Records that a pod's actions have finished.
     pub(super) fn ended(&mut self, uid: &str, now: Instant) {
         if let Some(last) = self.0.get_mut(uid) {
             last.ended = now;
         }
     }
 
-    /// Forgets pods that nothing is planned for.
+    /// Keeps only the pods for which `keep` returns true.
     pub(super) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.0.retain(|uid, _| keep(uid));
     }

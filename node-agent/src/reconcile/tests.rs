@@ -302,8 +302,11 @@ async fn a_node_without_a_range_says_why_a_pod_waits() {
     rig.network.send_replace(NetworkState::default());
     rig.resolver.send_replace(None);
     rig.apply(pod("web", json!([{"name": "a", "image": "shop:1"}])));
-    rig.until_event("NetworkNotReady", "not yet given this node a range")
-        .await;
+    rig.until_event(
+        "NetworkNotReady",
+        "not yet assigned this node a pod address range",
+    )
+    .await;
     rig.network.send_replace(rig::network());
     rig.resolver.send_replace(Some(rig::resolver()));
     rig.until_status("web", "Running", |_| true).await;

@@ -1,5 +1,5 @@
-//! The last words of containers that died: their termination message, or the last lines of their
-//! log. Read once per death, for the pod's status and for the event that people look at first.
+//! Reads the termination message or the last log lines of exited containers. They are read once per exit, for the pod's
+//! status and the `BackOff` Event.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,30 +19,30 @@ use crate::runtime::{ContainerId, LogOptions, ObservedContainer, Runtime};
 use crate::sight::Sights;
 use crate::work::Tools;
 
-/// Bytes of a termination message that are kept. Kubernetes'.
+/// Maximum size of a termination message in bytes, as in Kubernetes.
 const MESSAGE_MAX: usize = 4096;
 
-/// Lines of a log that are kept as last words, and their bytes. Kubernetes'.
+/// Maximum lines and bytes of the log tail, as in Kubernetes.
 const LINES: u64 = 80;
 const LOG_MAX: usize = 2048;
 
-/// A file or log that takes longer to read is gone without: the pass waits for it.
+/// Timeout for reading a file or log. Short, because the pass waits for the read.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Deaths looked at in one pass; the rest has to wait for the next.
+/// Maximum number of exits handled in one pass. The rest wait for the next pass.
 const DEATHS_MAX: usize = 32;
 
-/// The last words of the dead.
+/// Caches the termination messages of exited containers.
 #[derive(Default)]
 pub(super) struct Words(LastWords);
 
 impl Words {
-    /// All that are known.
+    /// All cached messages.
     pub(super) fn all(&self) -> &LastWords {
         &self.0
     }
 
-    /// Reads the last words of those who died since the last pass, and tells of crashes.
+    /// Reads the messages of containers that exited since the last pass, and records Events for crashes.
     pub(super) async fn gather(
         &mut self,
         tools: &Tools,
@@ -87,8 +87,7 @@ async fn read(tools: &Tools, container: &ObservedContainer) -> LastWord {
     }
 }
 
-/// What the container left in its termination message file. It decides how long that is, so no
-/// more is read than is kept.
+/// Reads a termination message file. The container controls its size, so at most `MESSAGE_MAX` bytes are read.
 async fn message(path: PathBuf) -> io::Result<String> {
     let mut kept = Vec::new();
     let mut file = File::open(path).await?.take(MESSAGE_MAX as u64);
@@ -112,7 +111,7 @@ async fn tail(runtime: &dyn Runtime, id: &ContainerId) -> String {
         .to_owned()
 }
 
-/// A crash that leads to a wait is an event, with the last line that was written.
+/// Records a `BackOff` Event, with the container's last output line, if the crash leads to a back-off.
 fn tell(
     tools: &Tools,
     desired: &Desired,

@@ -1,5 +1,4 @@
-//! The conditions of a pod that its agent writes. Conditions of others are read, for readiness gates,
-//! and stay as they are.
+//! Computes the pod conditions that the agent owns. Other conditions are read for readiness gates but never changed.
 
 use skiff_api::Millis;
 use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
@@ -7,26 +6,26 @@ use skiff_api::k8s_openapi::api::core::v1::{PodCondition, PodSpec};
 use super::{Facts, time};
 use crate::resize::RESIZE;
 
-/// The types of the conditions that every pod has of its agent.
+/// The condition types that the agent sets on every pod.
 pub(super) const LASTING: [&str; 4] = ["Initialized", "Ready", "ContainersReady", "PodScheduled"];
 
-/// The types of those that are there only while a pod waits for other resources, or gets them.
+/// The condition types that exist only while a resize is pending or in progress.
 pub(super) const PASSING: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
-/// What the containers of a pod say about its conditions.
+/// A summary of a pod's containers, from which its conditions are derived.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Progress<'a> {
     /// The pod's phase.
     pub(super) phase: &'a str,
-    /// All init containers are done.
+    /// All init containers have completed.
     pub(super) initialized: bool,
-    /// All containers that go on running are ready.
+    /// All main containers and sidecars are ready.
     pub(super) ready: bool,
-    /// A container still has other bounds than it shall have.
+    /// A container has not yet received its new resources.
     pub(super) resizing: bool,
 }
 
-/// What one condition shall say. The texts are empty where nothing is to be said.
+/// The desired value of a condition. An empty reason or message is omitted.
 struct Wanted {
     kind: &'static str,
     holds: bool,
@@ -34,7 +33,7 @@ struct Wanted {
     message: String,
 }
 
-/// The new conditions of a pod.
+/// Computes a pod's updated conditions.
 pub(super) fn conditions(facts: &Facts<'_>, progress: Progress<'_>) -> Vec<PodCondition> {
     let status = facts.pod.wire.status.as_ref();
     let mut conditions = status
@@ -101,7 +100,7 @@ fn passing(facts: &Facts<'_>, resizing: bool) -> impl Iterator<Item = Wanted> {
     pending.into_iter().chain(under_way)
 }
 
-/// What is missing at each readiness gate whose condition is not true, in Kubernetes' words.
+/// A message, in Kubernetes' wording, for each readiness gate whose condition is not true.
 fn closed_gates(spec: &PodSpec, known: &[PodCondition]) -> Vec<String> {
     let gates = spec.readiness_gates.iter().flatten();
     let closed = gates.filter_map(|gate| {
@@ -120,14 +119,14 @@ fn closed_gates(spec: &PodSpec, known: &[PodCondition]) -> Vec<String> {
     closed.collect()
 }
 
-/// Sets a condition. Its time moves only with its status.
+/// Sets a condition. `lastTransitionTime` changes only when the status does.
 fn set(conditions: &mut Vec<PodCondition>, wanted: Wanted, now: Millis) {
     let reason = Some(wanted.reason.to_owned()).filter(|reason| !reason.is_empty());
     let message = Some(wanted.message).filter(|message| !message.is_empty());
     let status = if wanted.holds { "True" } else { "False" };
     let known = conditions.iter_mut().find(|one| one.type_ == wanted.kind);
     match known {
-        // The servers may have said why, when they heard nothing of this node.
+        // Overwrite the reason too: the servers may have set one while this node was unreachable.
         Some(condition) if condition.status == status => {
             (condition.reason, condition.message) = (reason, message);
         }

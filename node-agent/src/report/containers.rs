@@ -1,4 +1,4 @@
-//! The status of each container: its state, the state before, and whether it is ready.
+//! Computes each container's status: its state, last state and readiness.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use crate::pod::{Part, Role};
 use crate::resize;
 use crate::runtime::{ContainerState, ObservedContainer};
 
-/// A container's status, and what it is for.
+/// A container's status together with its role.
 #[derive(Clone, Debug)]
 pub(super) struct Reported {
     pub(super) role: Role,
     pub(super) status: ContainerStatus,
-    /// It has ended and will be started again.
+    /// The container has exited and will be restarted.
     pub(super) returns: bool,
 }
 
 impl Reported {
-    /// Its exit code, if its state is that it ended.
+    /// The exit code, if the state is `terminated`.
     pub(super) fn exit_code(&self) -> Option<i32> {
         self.status
             .state
@@ -34,12 +34,12 @@ impl Reported {
             .map(|ended| ended.exit_code)
     }
 
-    /// It ended well.
+    /// Whether the container exited with code 0.
     pub(super) fn has_succeeded(&self) -> bool {
         self.exit_code() == Some(0)
     }
 
-    /// It runs.
+    /// Whether the state is `running`.
     pub(super) fn is_running(&self) -> bool {
         self.status
             .state
@@ -48,7 +48,7 @@ impl Reported {
     }
 }
 
-/// The statuses of all containers, in the order of their start.
+/// The statuses of all containers, in start order.
 pub(super) fn report(facts: &Facts<'_>) -> Vec<Reported> {
     let parts = facts.pod.parts.iter();
     parts
@@ -60,8 +60,7 @@ pub(super) fn report(facts: &Facts<'_>) -> Vec<Reported> {
         .collect()
 }
 
-/// Says what the node grants a container, and what the container has: the same, but while its bounds
-/// are being changed.
+/// Sets `allocatedResources` (granted by the node) and `resources` (in effect). They differ only during a resize.
 fn show_resources(facts: &Facts<'_>, part: &Part, status: &mut ContainerStatus) {
     let wire = facts.pod.container(&part.name);
     let granted = wire.and_then(|wire| wire.resources.clone());
@@ -72,7 +71,7 @@ fn show_resources(facts: &Facts<'_>, part: &Part, status: &mut ContainerStatus) 
     status.resources = Some(under_way.unwrap_or(granted));
 }
 
-/// Whether a container still has other bounds than it shall have.
+/// Whether a container has not yet received its new resources.
 pub(super) fn is_being_resized(facts: &Facts<'_>, part: &Part) -> bool {
     let latest = facts.sight.latest(&part.name);
     latest.is_some_and(|latest| resize::due(facts.pod, part, latest).is_some())
@@ -83,7 +82,8 @@ fn one(facts: &Facts<'_>, part: &Part) -> Reported {
         .pod
         .container(&part.name)
         .and_then(|container| container.image.clone());
-    // A container that was created and not started is not shown: its failure is, or what was before.
+    // Ignore an attempt that was created but never started; the status shows its failure or the previous attempt
+    // instead.
     let [latest, previous] = facts.sight.started(&part.name);
     let Some(latest) = latest else {
         return Reported {
@@ -134,7 +134,7 @@ fn one(facts: &Facts<'_>, part: &Part) -> Reported {
     }
 }
 
-/// How the attempt before ended: seen, or known to the servers.
+/// The previous attempt's final state: observed, or else taken from the pod's stored status.
 fn last_state(
     facts: &Facts<'_>,
     part: &Part,
@@ -149,7 +149,7 @@ fn last_state(
     seen.or_else(known)
 }
 
-/// The status of a container of which nothing exists: it waits, or it has ended and was removed.
+/// The status of a container with no started attempt: it is waiting, or it has exited and was removed.
 fn unseen(facts: &Facts<'_>, part: &Part, image: String) -> ContainerStatus {
     let known = facts.pod.known_status(&part.name);
     let is_done = part.role == Role::Init && is_done(facts, part);
@@ -185,19 +185,19 @@ fn is_done(facts: &Facts<'_>, init: &Part) -> bool {
     init_is_done(facts.pod, facts.sight, facts.sight.home(), init)
 }
 
-/// The state of an init container that was removed before anybody told the servers of its end.
+/// The state of an init container that was removed before its exit was reported.
 fn removed() -> WireState {
     WireState {
         terminated: Some(ContainerStateTerminated {
             reason: Some("Completed".into()),
-            message: Some("The container was removed; one that comes after it has started".into()),
+            message: Some("The container was removed; it must have completed, because a later container has started".into()),
             ..ContainerStateTerminated::default()
         }),
         ..WireState::default()
     }
 }
 
-/// The state of a container that does not exist when its pod ends, in Kubernetes' words.
+/// Kubernetes' state for a container that does not exist when its pod terminates.
 fn lost() -> WireState {
     WireState {
         terminated: Some(ContainerStateTerminated {
@@ -210,14 +210,14 @@ fn lost() -> WireState {
     }
 }
 
-/// Whether an init container before this container has yet to succeed.
+/// Whether an earlier init container has not completed yet.
 fn awaits_init(facts: &Facts<'_>, part: &Part) -> bool {
     let parts = facts.pod.parts.iter();
     let mut before = parts.take_while(|other| other.name != part.name);
     before.any(|other| other.role == Role::Init && !is_done(facts, other))
 }
 
-/// Why a container has not been started yet.
+/// The waiting state of a container that has never been started.
 fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
     let uid = &facts.pod.pod.uid;
     if let Some(failure) = facts
@@ -240,7 +240,7 @@ fn not_yet(facts: &Facts<'_>, part: &Part) -> ContainerStateWaiting {
     )
 }
 
-/// What a container that ended waits for, unless it is started again at once.
+/// The waiting state of an exited container; `None` if it restarts immediately.
 fn waiting(facts: &Facts<'_>, part: &Part) -> Option<ContainerStateWaiting> {
     if let Some(failure) = facts.failures.get(&facts.pod.pod.uid, &part.name) {
         return Some(reason(
@@ -322,8 +322,8 @@ fn terminated(
     })
 }
 
-/// What a container left as its termination message: by its policy, a failed one that left none has
-/// the end of its log.
+/// A container's termination message. With `FallbackToLogsOnError`, a failed container without one gets the end of its
+/// log.
 fn last_message(facts: &Facts<'_>, ended: &ObservedContainer) -> Option<Arc<str>> {
     let word = facts.last_words.get(&ended.id)?;
     let wire = facts.pod.container(&ended.container.name)?;

@@ -1,23 +1,24 @@
-//! A pod's phase: Kubernetes' rule.
+//! Computes a pod's phase by Kubernetes' rules.
 
 use super::containers::Reported;
 use super::{DEADLINE_EXCEEDED, Facts, OVERDUE};
 use crate::plan::{EVICTED, has_failed_init};
 use crate::pod::Role;
 
-/// Why a pod ended as a whole, if something beside its containers was the cause.
+/// The pod-level reason and message, set when the pod is terminated by eviction or a deadline.
 #[derive(Default)]
 pub(super) struct Cause {
     pub(super) reason: Option<String>,
     pub(super) message: Option<String>,
 }
 
-/// The phase of a pod, and the cause if it was ended as a whole.
+/// The pod's phase, with its pod-level reason and message, if any.
 pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cause) {
     if let Some(known) = known_end(facts) {
         return known;
     }
-    // A pod that has ended takes no room and no quota, and its successor may start at once.
+    // Stay `Running` until the containers have stopped: a terminal pod frees its resources and quota, and its
+    // replacement may start at once.
     let is_ending =
         facts.pod.evicted.is_some() || facts.pod.deadline.is_some_and(|at| at <= facts.now);
     if is_ending && reported.iter().any(Reported::is_running) {
@@ -56,12 +57,12 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
     let ended = |container: &Reported| {
         container.exit_code().is_some() && !container.is_running() && !container.returns
     };
-    // A sidecar has a part of the grace, and whoever waits for the pod's end waits for that as well.
+    // The pod stays `Running` until its sidecars have stopped too, since they share its grace period.
     let serves = |one: &Reported| one.role == Role::Sidecar && one.is_running();
     if !mains().all(ended) || reported.iter().any(serves) {
         return ("Running", Cause::default());
     }
-    // A pod that is being deleted ends with its containers, whatever its restart policy.
+    // A pod that is being deleted terminates when its containers exit, regardless of its restart policy.
     (
         if mains().all(Reported::has_succeeded) {
             "Succeeded"
@@ -72,7 +73,7 @@ pub(super) fn of(facts: &Facts<'_>, reported: &[Reported]) -> (&'static str, Cau
     )
 }
 
-/// The servers know the pod's end: it stays as it is.
+/// The phase stored on the servers, if it is terminal. A terminal phase never changes.
 fn known_end(facts: &Facts<'_>) -> Option<(&'static str, Cause)> {
     let status = facts.pod.wire.status.as_ref()?;
     let phase = match status.phase.as_deref()? {

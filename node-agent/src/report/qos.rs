@@ -1,4 +1,4 @@
-//! A pod's quality of service class, by Kubernetes' rule.
+//! Computes a pod's QoS class by Kubernetes' rules.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,7 @@ use skiff_api::k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 type Amounts = BTreeMap<String, Quantity>;
 
-/// `Guaranteed`, `Burstable` or `BestEffort`: by the resources of the whole pod if it names some, else
-/// by those of its containers.
+/// `Guaranteed`, `Burstable` or `BestEffort`. Uses the pod-level resources if set, otherwise those of the containers.
 #[must_use]
 pub fn class(spec: &PodSpec) -> &'static str {
     let containers = spec
@@ -39,7 +38,7 @@ fn asks(resources: Option<&ResourceRequirements>) -> bool {
     resources.is_some_and(|resources| any(&resources.requests) || any(&resources.limits))
 }
 
-/// Whether it may use exactly what it asks for.
+/// Whether CPU and memory both have limits, with requests that are equal or unset.
 fn is_bounded(resources: Option<&ResourceRequirements>) -> bool {
     let amount = |amounts: &Option<Amounts>, name: &str| amounts.as_ref()?.get(name).cloned();
     ["cpu", "memory"].iter().all(|name| {

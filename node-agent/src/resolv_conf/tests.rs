@@ -76,7 +76,7 @@ fn a_server_on_the_hosts_loopback_is_asked_by_the_nodes_resolver() {
 
 #[test]
 fn without_a_resolver_only_those_wait_that_need_it() {
-    let waits = "the node's resolver has no address yet";
+    let waits = "the node's DNS server has no address yet";
     assert_eq!(made(json!({}), HOST, false), waits);
     assert_eq!(made(json!({"hostNetwork": true}), HOST, false), HOST);
     assert_eq!(made(json!({"dnsPolicy": "None"}), HOST, false), "");

@@ -1,4 +1,4 @@
-//! The resolver's process, as the agent that starts it sees it.
+//! Starts the DNS server process and connects to it.
 
 use std::fs::{self, File};
 use std::io;
@@ -17,26 +17,26 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::ResolverError;
 
-/// How long a process that lives takes to greet at most.
+/// How long a running DNS server may take to send its hello message.
 const HELLO_MAX: Duration = Duration::from_secs(2);
 
-/// How long a process may take until it greets: it may have to end a predecessor that hangs.
+/// How long a new DNS server may take to send its hello message. It may first have to kill a hung predecessor.
 const START_MAX: Duration = Duration::from_secs(10);
 
-/// Between two looks.
+/// Interval between polls.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The log of the process begins anew beyond this many bytes.
+/// The DNS server's log is truncated at startup if it exceeds this many bytes.
 const LOG_MAX: u64 = 1 << 20;
 
-/// The process that this agent started, if it did.
+/// The DNS server process that this agent started, if any.
 pub(super) struct Child {
     program: PathBuf,
     dir: PathBuf,
     running: Option<std::process::Child>,
 }
 
-/// Finds the process of a folder, and what it says of itself.
+/// Connects to the DNS server that uses `dir`, and reads its hello message.
 pub(super) async fn connect(dir: &Path) -> io::Result<(BufReader<UnixStream>, Hello)> {
     let greeted = async {
         let stream = UnixStream::connect(dir.join(FEED)).await?;
@@ -57,14 +57,14 @@ impl Child {
         }
     }
 
-    /// Waits until the machine has the address.
+    /// Waits until `address` is assigned to this machine.
     pub(super) async fn wait_for_address(&self, address: IpAddr) {
         while UdpSocket::bind((address, 0)).is_err() {
             sleep(LOOK).await;
         }
     }
 
-    /// Starts a process. It knows nothing of the agent but its arguments.
+    /// Spawns a DNS server. It gets its configuration only through its arguments.
     pub(super) fn start(&mut self, config: &ProcessConfig) -> Result<(), ResolverError> {
         self.reap();
         let log = self.log().map_err(|source| ResolverError::Folder {
@@ -82,7 +82,7 @@ impl Child {
             .args(["--cluster-domain", &config.domain])
             .arg("--resolv-conf")
             .arg(&config.resolv_conf)
-            // The agent's own environment may hold its token.
+            // Clear the environment, which may contain the agent's join token.
             .env_clear()
             .envs(std::env::var_os("SKIFF_LOG").map(|filter| ("SKIFF_LOG", filter)))
             .stdin(Stdio::null())
@@ -95,7 +95,7 @@ impl Child {
             program: self.program.clone(),
             source,
         })?;
-        tracing::info!(pid = running.id(), listen = %config.listen, "started the resolver");
+        tracing::info!(pid = running.id(), listen = %config.listen, "started the DNS server");
         self.running = Some(running);
         Ok(())
     }
@@ -113,14 +113,14 @@ impl Child {
         open.create(true).open(path)
     }
 
-    /// Waits until the process that was started greets.
+    /// Waits until the newly started DNS server sends the expected hello message.
     pub(super) async fn answer(
         &mut self,
         wanted: &Hello,
     ) -> Result<BufReader<UnixStream>, ResolverError> {
         let until = Instant::now() + START_MAX;
         while Instant::now() < until {
-            // The one before may still be there.
+            // The previous DNS server may still own the socket, so compare the hello.
             if let Ok((stream, hello)) = connect(&self.dir).await
                 && hello == *wanted
             {
@@ -134,7 +134,7 @@ impl Child {
         Err(ResolverError::Silent)
     }
 
-    /// Takes note of the end of the process that was started; says whether none is left.
+    /// Reaps the child process if it has exited. Returns whether no child is running.
     pub(super) fn reap(&mut self) -> bool {
         let ended = match &mut self.running {
             Some(running) => running.try_wait().is_ok_and(|ended| ended.is_some()),
@@ -148,6 +148,6 @@ impl Child {
 
     fn last(&self) -> String {
         let text = fs::read_to_string(self.dir.join("log")).unwrap_or_default();
-        text.lines().last().unwrap_or("it says nothing").to_owned()
+        text.lines().last().unwrap_or("its log is empty").to_owned()
     }
 }

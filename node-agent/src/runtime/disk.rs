@@ -1,22 +1,22 @@
-//! How full a disk is.
+//! The size and free space of a file system.
 
 use std::io;
 use std::path::Path;
 
-/// A file system, as whoever is not root may use it.
+/// The capacity of a file system, as available to unprivileged users.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Disk {
-    /// Its size.
+    /// The total size.
     pub total_bytes: u64,
-    /// What can be written still.
+    /// The available space.
     pub free_bytes: u64,
 }
 
 impl Disk {
-    /// The disk that a path is on.
+    /// Measures the file system that contains `path`.
     ///
     /// # Errors
-    /// There is no such path, or it cannot be seen.
+    /// The path does not exist or is not accessible.
     pub fn of(path: &Path) -> io::Result<Self> {
         let found = rustix::fs::statvfs(path)?;
         Ok(Self {
@@ -25,7 +25,7 @@ impl Disk {
         })
     }
 
-    /// How much of it is free, in percent, rounded down. One without a size is never short.
+    /// The free space in percent, rounded down. A file system of size zero counts as 100% free.
     #[must_use]
     pub fn free_percent(&self) -> u64 {
         let hundred_parts = u128::from(self.free_bytes) * 100;
@@ -35,7 +35,7 @@ impl Disk {
             .unwrap_or(100)
     }
 
-    /// How much of it is taken, in percent, rounded up.
+    /// The used space in percent, rounded up.
     #[must_use]
     pub fn used_percent(&self) -> u64 {
         100_u64.saturating_sub(self.free_percent())

@@ -1,9 +1,8 @@
-//! Pods on a Docker Engine, through its HTTP API (20.10 and later).
+//! Runs pods on Docker 20.10 or later, through its HTTP API.
 //!
-//! A pod is a sandbox, a pause container that owns the network namespace on the node's bridge,
-//! plus containers that join it. The Engine is the only database: labels say whose a container is,
-//! and nothing without this node's labels is ever touched. What is remembered between calls (the
-//! network's id, how containers ended) can be lost at any time.
+//! A pod consists of a sandbox and the containers that join it. The sandbox is a pause container that owns the network
+//! namespace on the node's bridge. All state lives in Docker, as labels, and containers without this node's labels are
+//! never touched. Cached data (the network ID, exit states) may be lost at any time.
 
 mod archive;
 mod create;
@@ -54,34 +53,35 @@ pub(crate) use left::Left;
 use names::Owner;
 use stock::Store;
 
-/// `/_ping` answers in a tenth of a millisecond; an Engine that takes this long is as good as gone.
+/// Timeout for `/_ping`, which normally takes 0.1 ms. A slower daemon counts as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
-/// `/info` walks the Engine's plugins and its disk.
+/// Timeout for `/info`, which is slow because Docker scans its plugins and its disk.
 const INFO_TIMEOUT: Duration = Duration::from_secs(30);
-/// A create takes 10 ms, a start 300 ms; with dozens in flight on two cores, seconds.
+/// Timeout for creating or starting a container. These normally take 10 ms and 300 ms, but seconds with dozens in
+/// flight on two cores.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Ending a container takes 50 ms of CPU; unmounting may wait for a slow disk.
+/// Timeout for stopping or removing a container. It takes 50 ms of CPU, but unmounting may wait for a slow disk.
 const END_TIMEOUT: Duration = Duration::from_secs(60);
-/// The library's own limit stays out of the way, in seconds: every call has one of ours.
+/// Effectively disables bollard's own timeout, because every call here has its own.
 const CLIENT_TIMEOUT_SECONDS: u64 = 365 * 86_400;
 
-/// Which Engine to use, and what to call things on it.
+/// The Docker socket to use, and the names that identify this node's containers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DockerConfig {
-    /// The Engine's socket, as `unix:///var/run/docker.sock` or a path.
+    /// The Docker socket, as `unix:///var/run/docker.sock` or a path.
     pub host: String,
-    /// The node whose containers these are.
+    /// The name of this node.
     pub node: String,
-    /// The installation. Agents of different clusters on one Engine need different ones; it begins
-    /// every name. `skiff` if there is only one.
+    /// The cluster's instance name, which prefixes every container and network name. Clusters that share a Docker
+    /// daemon need different ones. Defaults to `skiff`.
     pub instance: String,
-    /// The agent's data directory; the network's labels name it, so that somebody who finds the
-    /// network can tell whether the agent is gone for good.
+    /// The agent's data directory. It is stored in a label of the network, so that cleanup can tell whether the agent
+    /// still exists.
     pub data_dir: Option<PathBuf>,
 }
 
 impl DockerConfig {
-    /// A node on this machine's Engine.
+    /// The configuration for a node on the default Docker socket.
     #[must_use]
     pub fn new(node: impl Into<String>) -> Self {
         Self {
@@ -93,11 +93,11 @@ impl DockerConfig {
     }
 }
 
-/// One node's containers on a Docker Engine.
+/// The [`Runtime`] for one node's containers on Docker.
 #[derive(Debug)]
 pub struct DockerRuntime {
     docker: Docker,
-    /// The Engine's socket.
+    /// The path of the Docker socket.
     socket: PathBuf,
     owner: Owner,
     ground: ground::Ground,
@@ -105,11 +105,11 @@ pub struct DockerRuntime {
 }
 
 impl DockerRuntime {
-    /// Finds the Engine's socket. The Engine itself may be away: each call finds out anew.
+    /// Creates the client. The daemon does not have to be running: each call connects separately.
     ///
     /// # Errors
-    /// [`RuntimeError::Unreachable`] if there is no such socket, [`RuntimeError::Refused`] if the
-    /// address is not one of a socket.
+    /// [`RuntimeError::Unreachable`] if the socket does not exist, [`RuntimeError::Refused`] if the address is not a
+    /// Unix socket address.
     pub fn connect(config: DockerConfig) -> Result<Self, RuntimeError> {
         let DockerConfig {
             host,
@@ -135,7 +135,7 @@ impl DockerRuntime {
         within(Step::Info, Subject::Engine, INFO_TIMEOUT, asked).await
     }
 
-    /// How the Engine keeps its images. Another version may do it otherwise, so it is asked each time.
+    /// Queries which image store Docker uses. Not cached, because an upgrade can change it.
     async fn store(&self) -> Result<Store, RuntimeError> {
         self.about().await.map(|engine| Store::of(&engine))
     }
@@ -178,21 +178,21 @@ impl DockerRuntime {
     }
 }
 
-/// A client for the Engine behind a socket. bollard leaves the API version out of its requests, so each Engine answers
-/// in its own newest one: requests must spell out every option whose default has changed since 20.10.
+/// Creates a Docker client for a Unix socket. bollard sends no API version, so each daemon uses its newest one.
+/// Requests must therefore set every option whose default has changed since 20.10.
 fn open(host: &str) -> Result<Docker, RuntimeError> {
     let path = host.strip_prefix("unix://").unwrap_or(host);
     if !path.starts_with('/') {
         return Err(RuntimeError::Refused {
             step: Step::Connect,
-            message: format!("{host:?} is not the address of a socket (unix:///PATH)"),
+            message: format!("{host:?} is not a Unix socket address; expected unix:///PATH"),
         });
     }
     Docker::connect_with_unix(path, CLIENT_TIMEOUT_SECONDS, API_DEFAULT_VERSION)
         .map_err(|err| classify(Step::Connect, Subject::Engine, err))
 }
 
-/// What was to end and is gone has ended.
+/// Treats [`RuntimeError::Gone`] as success, for stop and remove calls.
 fn gone_is_fine(result: Result<(), RuntimeError>) -> Result<(), RuntimeError> {
     match result {
         Err(RuntimeError::Gone { .. }) => Ok(()),
@@ -241,7 +241,7 @@ impl Runtime for DockerRuntime {
         Box::pin(async move {
             let result = self.create_and_start_sandbox(spec).await;
             if result.is_err() {
-                // The network or the pause image may have been removed: look again next time.
+                // The network or the pause image may have been removed. Check them again for the next sandbox.
                 self.ground.forget();
             }
             result
@@ -266,7 +266,7 @@ impl Runtime for DockerRuntime {
                 host.oom_score_adj
                     .take_if(|score| *score < 0 && !create::can_lower_oom_scores());
             }
-            // The Engine would run a container with only a group as root.
+            // Prepend the image's user: given only a group, Docker would run the container as root.
             if let Some(user) = body.user.as_mut().filter(|user| user.starts_with(':'))
                 && let Some(image) = self.image(&spec.image).await?
             {
@@ -312,7 +312,7 @@ impl Runtime for DockerRuntime {
 
     fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()> {
         Box::pin(async move {
-            // The Engine counts whole seconds, and with none it kills at once.
+            // Round up: Docker takes whole seconds, and zero means an immediate kill.
             let seconds = grace.as_secs() + u64::from(grace.subsec_nanos() > 0);
             let seconds = i32::try_from(seconds).unwrap_or(i32::MAX);
             let options = StopContainerOptionsBuilder::default().t(seconds).build();
@@ -424,8 +424,8 @@ impl Runtime for DockerRuntime {
     }
 
     fn events(&self) -> Answers<Wake> {
-        // Events are subscribed to again after Docker has restarted. It may be another version then, which needs
-        // another network: the next sandbox recreates it if no pod has survived.
+        // The agent resubscribes after a Docker restart. A new Docker version may need different network options, so
+        // make the next sandbox check the network. It is recreated if no pod survived.
         self.ground.forget();
         events::events(&self.docker, &self.owner)
     }
@@ -436,7 +436,7 @@ impl Runtime for DockerRuntime {
 }
 
 fn engine_info(info: SystemInfo) -> EngineInfo {
-    // As `name=seccomp,profile=default`.
+    // Each option looks like `name=seccomp,profile=default`.
     let security = info.security_options.unwrap_or_default().into_iter();
     let security = security.filter_map(|option| {
         let name = option.strip_prefix("name=")?;
@@ -461,7 +461,7 @@ fn engine_info(info: SystemInfo) -> EngineInfo {
     }
 }
 
-/// `/info` gives the kernel's name for the processor; node labels and image platforms use Go's.
+/// Converts the kernel's architecture name from `/info` to Go's, which node labels and image platforms use.
 fn go_arch(uname: String) -> String {
     match uname.as_str() {
         "x86_64" => "amd64".to_owned(),

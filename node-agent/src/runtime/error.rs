@@ -1,23 +1,23 @@
-//! Why a runtime did not do what it was asked.
+//! The errors of a container runtime.
 
 use std::error::Error;
 use std::fmt;
 use std::time::Duration;
 
-/// What was being tried when it failed.
+/// The runtime operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Step {
-    /// Connecting to the engine.
+    /// Connecting to Docker.
     Connect,
-    /// Asking whether the engine is there.
+    /// Checking that Docker responds.
     Ping,
-    /// Asking what the engine is.
+    /// Querying Docker's system information.
     Info,
     /// Listing containers.
     List,
-    /// Bringing in the pause image.
+    /// Loading the pause image.
     ImportPause,
-    /// Making the node's network.
+    /// Creating the node's network.
     CreateNetwork,
     /// Creating a pod's sandbox.
     CreateSandbox,
@@ -29,23 +29,23 @@ pub enum Step {
     CreateContainer,
     /// Starting a container.
     StartContainer,
-    /// Giving a running container other bounds.
+    /// Changing the resource limits of a running container.
     ResizeContainer,
     /// Stopping or signalling a container.
     StopContainer,
     /// Removing a container.
     RemoveContainer,
-    /// Looking at images.
+    /// Inspecting or listing images.
     InspectImage,
-    /// Fetching an image.
+    /// Pulling an image.
     PullImage,
-    /// Taking in images from an archive.
+    /// Loading images from an archive.
     LoadImages,
     /// Removing an image.
     RemoveImage,
     /// Removing a driver's volume.
     RemoveVolume,
-    /// Asking how full the disk is.
+    /// Measuring the disk that holds images.
     Disk,
     /// Reading a container's log.
     Logs,
@@ -53,16 +53,16 @@ pub enum Step {
     Exec,
     /// Connecting to a port of a pod.
     Dial,
-    /// Following the engine's events.
+    /// Streaming Docker's events.
     Events,
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Connect => "connect to the engine",
-            Self::Ping => "ping the engine",
-            Self::Info => "ask what the engine is",
+            Self::Connect => "connect to Docker",
+            Self::Ping => "ping Docker",
+            Self::Info => "get Docker's system information",
             Self::List => "list containers",
             Self::ImportPause => "import the pause image",
             Self::CreateNetwork => "create the node's network",
@@ -79,7 +79,7 @@ impl fmt::Display for Step {
             Self::LoadImages => "load images",
             Self::RemoveImage => "remove image",
             Self::RemoveVolume => "remove volume",
-            Self::Disk => "look at the engine's disk",
+            Self::Disk => "check Docker's disk usage",
             Self::Logs => "read the log",
             Self::Exec => "run a command",
             Self::Dial => "connect to localhost in the pod",
@@ -88,24 +88,24 @@ impl fmt::Display for Step {
     }
 }
 
-/// Why a runtime did not do what it was asked.
+/// Why a runtime call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
-    /// No engine answers: nothing was done, and every other call will fail as well for now.
-    #[error("{step}: the engine does not answer")]
+    /// Docker is unreachable. Nothing was done, and other calls will also fail until it is back.
+    #[error("{step}: Docker is not responding")]
     Unreachable {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// What went wrong below.
+        /// The underlying error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
-    /// The engine did not answer in time. What was asked may still happen.
-    #[error("{step}: no answer within {after:?}")]
+    /// Docker did not respond in time. The operation may still complete.
+    #[error("{step}: timed out after {after:?}")]
     TimedOut {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// How long it was waited for.
+        /// The timeout that expired.
         after: Duration,
     },
     /// The image to run is not on this machine.
@@ -114,62 +114,62 @@ pub enum RuntimeError {
         /// The image's name.
         image: String,
     },
-    /// That is not the name of an image (`InvalidImageName`).
+    /// The image name is invalid (`InvalidImageName`).
     #[error("{image:?} is not a valid image name")]
     ImageName {
-        /// What was given.
+        /// The invalid name.
         image: String,
     },
-    /// The image could not be fetched (`ErrImagePull`).
+    /// The image could not be pulled (`ErrImagePull`).
     #[error("{message}")]
     Pull {
         /// The image's name.
         image: String,
-        /// The engine's or the registry's words.
+        /// The error message of Docker or the registry.
         message: String,
     },
     /// A container of that name exists already.
-    #[error("{step}: the name {name:?} is taken")]
+    #[error("{step}: the name {name:?} is already in use")]
     NameTaken {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// The name that both wanted.
+        /// The conflicting name.
         name: String,
     },
-    /// The container is not there, or not in a state for this.
-    #[error("{step}: {id} is gone: {message}")]
+    /// The container does not exist, or its state does not allow the operation.
+    #[error("{step}: {id} is stopped or removed: {message}")]
     Gone {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// The engine's id of the container.
+        /// The container's ID.
         id: String,
-        /// The engine's words.
+        /// Docker's error message.
         message: String,
     },
-    /// The node has no network yet that the sandbox could be on.
-    #[error("the node's pod network is not there yet")]
+    /// The node's pod network has not been created yet.
+    #[error("the node's pod network is not ready yet")]
     NoNetwork,
-    /// The engine said no (`CreateContainerError`, `RunContainerError`, by the step).
+    /// Docker rejected the request (`CreateContainerError` or `RunContainerError`, depending on the step).
     #[error("{message}")]
     Refused {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// The engine's words.
+        /// Docker's error message.
         message: String,
     },
-    /// The engine's answer could not be read.
-    #[error("{step}: an answer that cannot be read")]
+    /// Docker's response or files could not be read.
+    #[error("{step}: cannot read data from Docker")]
     Unreadable {
-        /// What was being tried.
+        /// The failed operation.
         step: Step,
-        /// What went wrong below.
+        /// The underlying error.
         #[source]
         source: Box<dyn Error + Send + Sync>,
     },
 }
 
 impl RuntimeError {
-    /// What was being tried.
+    /// The failed operation.
     #[must_use]
     pub const fn step(&self) -> Step {
         match self {

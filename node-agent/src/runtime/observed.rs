@@ -1,4 +1,4 @@
-//! What a runtime says about the machine and the containers on it.
+//! The observed state that a runtime reports about its host, containers and images.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -10,130 +10,130 @@ use skiff_network::catalog::Cidr;
 use super::{Container, ContainerId, PodRef, Resources, SandboxId};
 use crate::devices::Device;
 
-/// Everything of this node that the engine knows.
+/// All sandboxes and containers of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// Sandboxes, oldest first; more than one per pod while one replaces another.
+    /// Sandboxes, oldest first. A pod has more than one while its sandbox is being replaced.
     pub sandboxes: Vec<ObservedSandbox>,
-    /// Containers, oldest first; dead ones too, until they are removed.
+    /// Containers, oldest first. Exited ones are included until they are removed.
     pub containers: Vec<ObservedContainer>,
 }
 
-/// A pod's sandbox as the engine sees it.
+/// The observed state of a pod's sandbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedSandbox {
-    /// The engine's id.
+    /// The runtime's ID of the sandbox.
     pub id: SandboxId,
-    /// Whose sandbox.
+    /// The pod that the sandbox belongs to.
     pub pod: PodRef,
-    /// Which sandbox of this pod.
+    /// The sandbox's attempt number within the pod.
     pub attempt: u32,
-    /// Its address on the pod network; `None` while it does not run or with the host's network.
+    /// The pod IP. `None` if the sandbox is not running or uses the host network.
     pub ip: Option<IpAddr>,
-    /// Whether it runs. One that does not is useless and is to be removed.
+    /// Whether the sandbox is running. A stopped one is never reused and should be removed.
     pub running: bool,
-    /// Whether it uses the machine's own network.
+    /// Whether the sandbox uses the host network.
     pub host_network: bool,
     /// When it was created.
     pub created_at: Millis,
 }
 
-/// A container as the engine sees it.
+/// The observed state of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObservedContainer {
-    /// The engine's id.
+    /// The runtime's ID of the container.
     pub id: ContainerId,
-    /// Which container.
+    /// The container's pod, name and attempt number.
     pub container: Container,
     /// The sandbox that it was created in.
     pub sandbox: SandboxId,
     /// The image's name at creation.
     pub image: Arc<str>,
-    /// The image's id, as `sha256:…`.
+    /// The image's ID, such as `sha256:…`.
     pub image_id: Arc<str>,
-    /// Where it is in its life.
+    /// The container's lifecycle state.
     pub state: ContainerState,
-    /// The fingerprint it was created with.
+    /// The hash of the spec from which it was created.
     pub spec_hash: Arc<str>,
-    /// What it has for itself.
+    /// The devices assigned exclusively to it.
     pub devices: Vec<Device>,
-    /// Its bounds that can be changed; none if they are not known.
+    /// Its resizable limits, or `None` if they are unknown.
     pub resources: Option<Resources>,
     /// When it was created.
     pub created_at: Millis,
 }
 
-/// Where a container is in its life. It only moves forward: a container is never started twice.
+/// The lifecycle state of a container. It only moves forward: a container is never started twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ContainerState {
-    /// Created and not started, or its start failed for a reason that may pass.
+    /// Created but not started, or its start failed for a possibly transient reason.
     Created,
     /// Running.
     Running {
-        /// Since when.
+        /// When the container started.
         started_at: Millis,
     },
-    /// Ended, or it can't be started for good: what it is to run is not there.
+    /// Exited, or permanently unable to start because its command cannot be run.
     Exited {
         /// The exit code; 128 + n after signal n.
         code: i64,
-        /// Whether the kernel killed it for using more memory than it may.
+        /// Whether the OOM killer killed it.
         oom_killed: bool,
-        /// When it was started; equal to `finished_at` if it never was.
+        /// When it started. Equal to `finished_at` if it never started.
         started_at: Millis,
-        /// When it ended.
+        /// When it exited.
         finished_at: Millis,
-        /// The engine's own words if it could not be run.
+        /// The runtime's error message, if the container could not be run.
         error: Arc<str>,
     },
 }
 
-/// What the engine and its machine are.
+/// Information about the container runtime and its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineInfo {
-    /// The engine's version, as `20.10.24`.
+    /// The runtime's version, such as `20.10.24`.
     pub version: String,
     /// `docker` or `simulated`: the scheme of container ids and of `containerRuntimeVersion`.
     pub runtime_name: String,
-    /// The operating system family, in Go's words: `linux`.
+    /// The operating system as Go names it: `linux`.
     pub os: String,
-    /// The operating system's own name, as `Debian GNU/Linux 12 (bookworm)`.
+    /// The distribution's name, such as `Debian GNU/Linux 12 (bookworm)`.
     pub os_image: String,
-    /// The architecture, in Go's words: `amd64`, `arm64`.
+    /// The architecture as Go names it: `amd64`, `arm64`.
     pub arch: String,
     /// The kernel's version.
     pub kernel: String,
-    /// Logical processors.
+    /// The number of logical CPUs.
     pub cpus: u32,
     /// Memory, in bytes.
     pub memory_bytes: u64,
-    /// Where the engine keeps images and containers.
+    /// The directory in which the runtime stores images and containers.
     pub root_dir: String,
     /// The storage driver.
     pub storage_driver: String,
-    /// 1 or 2.
+    /// The cgroup version: 1 or 2.
     pub cgroup_version: u8,
-    /// What it protects containers with, and the machine from them: `seccomp`, `apparmor`, `userns`.
+    /// The enabled security features, such as `seccomp`, `apparmor` and `userns`.
     pub security: Vec<String>,
 }
 
 /// The network that this node's pods are on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeNetwork {
-    /// The engine's name for it.
+    /// The runtime's name for the network.
     pub name: String,
-    /// The machine's link to it, as the kernel calls it.
+    /// The interface name of the bridge.
     pub bridge: String,
-    /// Its range.
+    /// The node's pod CIDR.
     pub subnet: Cidr,
-    /// The largest packet that its links carry, in bytes.
+    /// The MTU in bytes.
     pub mtu: u32,
 }
 
-/// An image on this machine, as a list shows it.
+/// An entry in the list of this machine's images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageSummary {
-    /// The image's id, as `sha256:…`.
+    /// The image's ID, such as `sha256:…`.
     pub id: Arc<str>,
     /// Its names: tags and digests.
     pub names: Vec<String>,
@@ -141,20 +141,20 @@ pub struct ImageSummary {
     pub size_bytes: u64,
 }
 
-/// The images on this machine, whoever brought them.
+/// The images on this machine, including those that Skiff did not pull.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stock {
-    /// Those that have a name.
+    /// The images that have a name.
     pub images: Vec<ImageSummary>,
-    /// The ids of those that containers are made of, whoever's and running or not.
+    /// The IDs of the images used by any container, including stopped and non-Skiff ones.
     pub used: BTreeSet<Arc<str>>,
 }
 
-/// An image on this machine, and what it says about how to run it.
+/// A local image, with the part of its configuration that the agent needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageInfo {
     /// Identity and size.
     pub summary: ImageSummary,
-    /// The user it asks to run as, as the image writes it: `""`, `1000`, `app`, `1000:1000`.
+    /// The image's `USER` as written: `""`, `1000`, `app` or `1000:1000`.
     pub user: String,
 }

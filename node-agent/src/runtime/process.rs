@@ -12,14 +12,14 @@ use super::Answer;
 /// Sets the size of a terminal.
 pub type Resize = Box<dyn Fn(Size) -> Answer<'static, ()> + Send + Sync>;
 
-/// A connection to a process. Dropping it ends the input, and hangs up the terminal of a command.
+/// A connection to a process. Dropping it closes stdin and, for an exec with a terminal, sends SIGHUP.
 pub struct Process {
     /// The standard input, if it is connected.
     pub input: Option<Pin<Box<dyn AsyncWrite + Send>>>,
     /// The output, to be read up to [`Output::End`].
     pub output: BoxStream<'static, Output>,
-    /// Ready when a command has ended. The engine soon discards the output that is unread by then.
+    /// Completes when an exec'd command has exited. Docker discards its unread output shortly afterwards.
     pub exit: BoxFuture<'static, ()>,
-    /// The terminal, if the process has one.
+    /// Resizes the terminal, if the process has one.
     pub terminal: Option<Resize>,
 }

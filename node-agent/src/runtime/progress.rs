@@ -1,8 +1,8 @@
-//! How far the transfer of an image is: written by the engine's side, read by whoever waits for it.
+//! The progress of an image pull. The runtime writes it, and the code that waits for the pull reads it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of an image's layers, as they travel.
+/// The downloaded and total bytes of an image's layers.
 #[derive(Debug, Default)]
 pub struct Progress {
     done: AtomicU64,
@@ -10,13 +10,13 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Says how many bytes are here, and of how many; the sum grows while layers are discovered.
+    /// Updates the progress. `total` grows as more layers are discovered.
     pub fn set(&self, done: u64, total: u64) {
         self.done.store(done, Ordering::Relaxed);
         self.total.store(total, Ordering::Relaxed);
     }
 
-    /// What was said last: bytes done, and bytes in all; zeros while nothing is known.
+    /// The downloaded and total bytes. Both are zero before the first update.
     #[must_use]
     pub fn get(&self) -> (u64, u64) {
         let read = |value: &AtomicU64| value.load(Ordering::Relaxed);

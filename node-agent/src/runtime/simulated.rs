@@ -1,9 +1,8 @@
-//! A runtime that runs nothing: pods as entries in memory, for tests, the simulator and the scale
-//! benchmark.
+//! An in-memory runtime that runs no processes, for tests, the simulator and the scale benchmark.
 //!
-//! It obeys the same rules as an Engine (names are unique, a container needs a running sandbox, it
-//! is started once) and changes only when it is told to: by a call of the trait, by its controls
-//! here, or by its clock, which the caller owns. Nothing in it waits for real time.
+//! It enforces Docker's rules: names are unique, a container needs a running sandbox, and it is started only once. Its
+//! state changes only through [`Runtime`] calls, its control methods and the caller's clock. It never waits for real
+//! time.
 
 mod images;
 mod log;
@@ -31,22 +30,20 @@ pub use images::Images;
 pub use program::{Fault, Program};
 use world::World;
 
-/// One simulated node's containers.
+/// The containers of one simulated node.
 ///
-/// A clone of the `Arc` it is kept in survives the agent, as an Engine does: that is how tests
-/// restart agents.
+/// To simulate an agent restart, tests keep a clone of its `Arc`, so that it outlives the agent as Docker does.
 pub struct SimRuntime {
-    // A std mutex: held for one step of memory, never across an await.
+    // A std mutex: held only for one in-memory operation, never across an await.
     world: Mutex<World>,
     clock: Box<dyn Fn() -> Millis + Send + Sync>,
     info: Arc<EngineInfo>,
-    /// The steps whose calls hang.
+    /// The steps whose calls are blocked by [`SimRuntime::hold`].
     held: watch::Sender<BTreeSet<Step>>,
 }
 
 impl SimRuntime {
-    /// An empty node. `node` begins the ids of its containers; `clock` is asked for the time of
-    /// every change.
+    /// Creates an empty node. `node` prefixes the container IDs, and `clock` supplies the time of every change.
     pub fn new(
         node: &str,
         info: Arc<EngineInfo>,
@@ -61,7 +58,7 @@ impl SimRuntime {
         }
     }
 
-    /// A machine of `cpus` processors and `memory_bytes` to put pods on.
+    /// The runtime information of a simulated machine with this capacity.
     #[must_use]
     pub fn machine(cpus: u32, memory_bytes: u64) -> EngineInfo {
         EngineInfo {
@@ -80,78 +77,77 @@ impl SimRuntime {
         }
     }
 
-    /// Says what containers of an image do once they are started; without a word they run until
-    /// they are stopped.
+    /// Sets how the containers of an image behave. By default they run until they are stopped.
     pub fn program(&self, image: &str, program: Program) {
         self.lock().programs.insert(image.to_owned(), program);
     }
 
-    /// Says which images there are from now on.
+    /// Replaces the local and registry images.
     pub fn set_images(&self, images: Images) {
         self.lock().images = images;
     }
 
-    /// Says how many images the disk can hold, all of which have the same size.
+    /// Sets the disk's capacity, as a number of images. All images have the same size.
     pub fn set_disk(&self, images: u32) {
         self.lock().images_max = images;
     }
 
-    /// Says what commands find in every container of that name; without a word they end with 0.
+    /// Sets the result of commands run in containers with this name. By default they exit with 0.
     pub fn answer_exec(&self, container: &str, outcome: ExecOutcome) {
         self.lock().execs.insert(container.to_owned(), outcome);
     }
 
-    /// Ends a running container.
+    /// Makes a running container exit.
     pub fn exit(&self, id: &ContainerId, code: i64, oom_killed: bool) {
         let now = (self.clock)();
         self.lock().exit(id, code, oom_killed, now);
     }
 
-    /// Ends a sandbox, as if its pause process had been killed.
+    /// Stops a sandbox, as if its pause process had been killed.
     pub fn kill_sandbox(&self, id: &SandboxId) {
         self.lock().kill_sandbox(id);
     }
 
-    /// Lets a container write lines to its log.
+    /// Appends lines to a container's log.
     pub fn write(&self, id: &ContainerId, stream: LogStream, lines: &str) {
         let now = (self.clock)();
         self.lock().write(id, stream, lines, now);
     }
 
-    /// Ends what is due by the clock. Every call does so as well; this is for waking the listeners
-    /// of events after the clock was moved.
+    /// Makes containers exit whose run time has elapsed. Every runtime call does this too; call this after advancing
+    /// the clock, to wake event subscribers.
     pub fn tick(&self) {
         let now = (self.clock)();
         self.lock().tick(now);
     }
 
-    /// Lets the next call of `step` fail.
+    /// Makes the next call of `step` fail.
     pub fn fail_next(&self, step: Step, fault: Fault) {
         self.lock().faults.entry(step).or_default().push_back(fault);
     }
 
-    /// Lets calls of `step` hang until [`SimRuntime::release`].
+    /// Blocks calls of `step` until [`SimRuntime::release`].
     pub fn hold(&self, step: Step) {
         self.held.send_modify(|held| _ = held.insert(step));
     }
 
-    /// Lets the calls of `step` that hang, and all later ones, go on.
+    /// Unblocks the waiting and future calls of `step`.
     pub fn release(&self, step: Step) {
         self.held.send_modify(|held| _ = held.remove(&step));
     }
 
-    /// Stops the engine: every call fails and streams end until [`SimRuntime::start_engine`].
-    /// Containers go on.
+    /// Simulates a stopped Docker daemon: calls fail and streams end until [`SimRuntime::start_engine`]. Containers
+    /// keep running.
     pub fn stop_engine(&self) {
         self.lock().stop();
     }
 
-    /// Starts the engine again.
+    /// Ends the outage that [`SimRuntime::stop_engine`] started.
     pub fn start_engine(&self) {
         self.lock().down = false;
     }
 
-    /// How often `step` was tried so far, successful or not.
+    /// The number of calls of `step` so far, including failed ones.
     #[must_use]
     pub fn calls(&self, step: Step) -> u64 {
         self.lock().calls.get(&step).copied().unwrap_or_default()
@@ -161,7 +157,7 @@ impl SimRuntime {
         self.world.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One call of the trait: waits while it is held, fails if it must, and acts.
+    /// Runs one runtime call: waits while `step` is held, applies any injected fault, then runs `act`.
     fn call<'a, T: Send + 'a>(
         &'a self,
         step: Step,
@@ -170,7 +166,7 @@ impl SimRuntime {
         Box::pin(async move {
             self.lock().count(step);
             let mut held = self.held.subscribe();
-            // The sender is ours, so the wait cannot end for want of one.
+            // `self` owns the sender, so this wait cannot fail.
             drop(held.wait_for(|held| !held.contains(&step)).await);
             let now = (self.clock)();
             let mut world = self.lock();
@@ -239,8 +235,8 @@ impl Runtime for SimRuntime {
         })
     }
 
-    /// The grace passes in no time: a container that ignores the signal has ended when this
-    /// returns, and its end is dated after the grace.
+    /// Does not wait for the grace period. A container that ignores SIGTERM is killed immediately, with its exit time
+    /// set to the end of the grace period.
     fn stop_container<'a>(&'a self, id: &'a ContainerId, grace: Duration) -> Answer<'a, ()> {
         self.call(Step::StopContainer, move |world, now| {
             world.signal(id, "SIGTERM", now)?;
@@ -295,7 +291,7 @@ impl Runtime for SimRuntime {
         })
     }
 
-    /// The archive is a text with a name in each line.
+    /// A simulated archive is text with one image name per line.
     fn load_images(&self, mut archive: Archive) -> Answer<'_, Vec<String>> {
         Box::pin(async move {
             let mut text = Vec::new();
@@ -314,7 +310,7 @@ impl Runtime for SimRuntime {
         })
     }
 
-    /// An image has one file, `name`, with its name.
+    /// A simulated image has one file, `name`, which contains the image's name.
     fn image_files<'a>(
         &'a self,
         container: &'a Container,

@@ -1,5 +1,5 @@
-//! The mount namespace in which an engine looks paths up. An agent may have another one: a service
-//! manager gives one to each service that it keeps from parts of the disk.
+//! The mount namespace in which Docker resolves paths. The agent's may differ, because a service manager gives a
+//! sandboxed service its own.
 
 use std::fs::File;
 use std::io;
@@ -10,43 +10,50 @@ use std::thread;
 
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
 
-/// A mount namespace: what is mounted in it, those see who live in it.
+/// A handle to a mount namespace. `None` stands for the agent's own.
 #[derive(Clone, Debug, Default)]
 pub struct MountSpace(Option<Arc<File>>);
 
 impl MountSpace {
-    /// The agent's own.
+    /// The agent's own mount namespace.
     #[must_use]
     pub const fn own() -> Self {
         Self(None)
     }
 
-    /// That of a process, by its id.
+    /// The mount namespace of the process with this PID.
     ///
     /// # Errors
-    /// There is no such process, or the agent may not look at it.
+    /// The process does not exist, or the agent lacks permission to inspect it.
     pub fn of(process: u32) -> io::Result<Self> {
         let theirs = File::open(format!("/proc/{process}/ns/mnt"))?;
         let is_own = theirs.metadata()?.ino() == std::fs::metadata("/proc/self/ns/mnt")?.ino();
         Ok(Self((!is_own).then(|| Arc::new(theirs))))
     }
 
-    /// Does something there, on a thread of its own unless that is where the agent is.
+    /// Runs `work` in this namespace, on a separate thread unless it is the agent's own.
     ///
     /// # Errors
-    /// Those of the work, or the agent may not go there.
+    /// `work` fails, or the agent lacks permission to enter the namespace.
     pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         let Some(space) = &self.0 else {
             return work();
         };
         let there = || {
-            // Threads share their root directory, and only one of them is to have another.
-            #[expect(deprecated, reason = "only FILES is unsafe, which is not asked for")]
+            // Threads share their root directory. Unshare it, so that only this thread changes namespace.
+            #[expect(
+                deprecated,
+                reason = "only unsharing the file table is unsound, and that flag is not used"
+            )]
             rustix::thread::unshare(UnshareFlags::FS)?;
             move_into_link_name_space(space.as_fd(), Some(LinkNameSpaceType::Mount))?;
             work()
         };
         let ended = thread::scope(|scope| scope.spawn(there).join());
-        ended.unwrap_or_else(|_| Err(io::Error::other("the work there panicked")))
+        ended.unwrap_or_else(|_| {
+            Err(io::Error::other(
+                "the task in Docker's mount namespace panicked",
+            ))
+        })
     }
 }

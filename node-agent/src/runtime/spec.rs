@@ -1,7 +1,7 @@
-//! What the agent asks of a runtime: sandboxes and containers in full, with nothing left to decide.
+//! The complete specs of the sandboxes and containers that the agent asks a runtime to create.
 //!
-//! Values here are final: references to ConfigMaps, Secrets and the downward API are resolved,
-//! volumes are paths of this machine, quantities are numbers.
+//! All values are final: references to ConfigMaps, Secrets and the downward API are resolved, volumes are host paths,
+//! and quantities are numbers.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use skiff_network::catalog::Cidr;
 
 use crate::devices::Device;
 
-/// Which pod something belongs to. The uid tells one life of a pod from the next of that name.
+/// Identifies a pod. The UID distinguishes it from earlier pods with the same name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PodRef {
     /// The pod's namespace.
@@ -23,14 +23,14 @@ pub struct PodRef {
     pub uid: Arc<str>,
 }
 
-/// As people write it: `shop/front-7x2kq`.
+/// Formats as `shop/front-7x2kq`.
 impl fmt::Display for PodRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.namespace, self.name)
     }
 }
 
-/// The engine's id of a sandbox.
+/// The runtime's ID of a sandbox.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SandboxId(pub Arc<str>);
 
@@ -40,7 +40,7 @@ impl fmt::Display for SandboxId {
     }
 }
 
-/// The engine's id of a container.
+/// The runtime's ID of a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContainerId(pub Arc<str>);
 
@@ -53,37 +53,37 @@ impl fmt::Display for ContainerId {
 /// The network that the node's pods are on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NetworkSpec {
-    /// The range of its addresses. The first one is the machine's own there.
+    /// The node's pod CIDR. The bridge gets its first host address.
     pub subnet: Cidr,
-    /// The largest packet that its links carry, in bytes.
+    /// The MTU in bytes.
     pub mtu: u32,
 }
 
-/// The part of a pod that its containers share: the network, shared memory and message queues.
+/// The part of a pod that its containers share: the network and IPC namespaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SandboxSpec {
-    /// Whose sandbox.
+    /// The pod that the sandbox belongs to.
     pub pod: PodRef,
-    /// Grows by one for each sandbox this pod has had; the first is 0.
+    /// The number of earlier sandboxes of this pod.
     pub attempt: u32,
     /// The pod's host name, at most 63 bytes. Not used with `host_network`.
     pub hostname: String,
-    /// Use the machine's own network instead of the node's pod network.
+    /// Use the host network instead of the pod network.
     pub host_network: bool,
-    /// Ports of the machine that lead into the pod. Not used with `host_network`.
+    /// Host ports that are forwarded to the pod. Not used with `host_network`.
     pub ports: Vec<PortMapping>,
-    /// Use the machine's own shared memory and message queues.
+    /// Use the host's IPC namespace.
     pub host_ipc: bool,
-    /// Settings of the kernel for all that is shared, as (`net.core.somaxconn`, `1024`).
+    /// Sysctls for the shared namespaces, such as (`net.core.somaxconn`, `1024`).
     pub sysctls: Vec<(String, String)>,
-    /// What the engine runs it with, by the engine's name for it; its default if `None`.
+    /// Docker's name for the OCI runtime to use, or `None` for the default.
     pub runtime: Option<String>,
-    /// Its users are those of the machine, also where the engine maps them to others by default.
+    /// Use the host's user namespace, even if Docker remaps users by default.
     pub host_users: bool,
 }
 
 impl SandboxSpec {
-    /// A sandbox on the pod network, named after its pod, with nothing special about it.
+    /// A sandbox on the pod network with default settings and the pod's name as its host name.
     #[must_use]
     pub fn new(pod: PodRef) -> Self {
         Self {
@@ -100,16 +100,16 @@ impl SandboxSpec {
     }
 }
 
-/// A port of the machine that leads to a port of the pod.
+/// A host port that is forwarded to a pod port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PortMapping {
-    /// The machine's address to listen on; all if `None`.
+    /// The host address to listen on; all addresses if `None`.
     pub host_ip: Option<IpAddr>,
-    /// The machine's port.
+    /// The port on the host.
     pub host_port: u16,
     /// The pod's port.
     pub container_port: u16,
-    /// The transport of both.
+    /// The transport protocol.
     pub protocol: Protocol,
 }
 
@@ -125,7 +125,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// As the Engine writes it: `tcp`.
+    /// The name in Docker's API, such as `tcp`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -136,27 +136,27 @@ impl Protocol {
     }
 }
 
-/// Which container of which pod, and which life of it.
+/// Identifies one run of a pod's container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Container {
-    /// Whose container.
+    /// The pod that the container belongs to.
     pub pod: PodRef,
     /// Its name in the pod.
     pub name: Arc<str>,
-    /// Grows by one for each start of this container in this pod; the first is 0.
+    /// The number of earlier starts of this container in this pod.
     pub attempt: u32,
 }
 
 /// One container of a pod, ready to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerSpec {
-    /// Which container.
+    /// The container's pod, name and attempt number.
     pub container: Container,
     /// The sandbox that it joins.
     pub sandbox: SandboxId,
     /// The image, by name or id; it must be on this machine.
     pub image: String,
-    /// Replaces the image's entrypoint, and its arguments with it (Kubernetes' `command`).
+    /// Replaces the image's entrypoint and discards the image's arguments (Kubernetes' `command`).
     pub entrypoint: Option<Vec<String>>,
     /// Replaces the image's arguments (Kubernetes' `args`).
     pub args: Option<Vec<String>>,
@@ -164,32 +164,32 @@ pub struct ContainerSpec {
     pub env: Vec<(String, String)>,
     /// Replaces the image's working directory.
     pub working_dir: Option<String>,
-    /// Replaces the image's signal to stop, as `SIGUSR1`.
+    /// Overrides the image's stop signal, for example with `SIGUSR1`.
     pub stop_signal: Option<String>,
-    /// Paths of this machine that the container sees.
+    /// The host paths and volumes to mount.
     pub mounts: Vec<Mount>,
-    /// Parts of the machine that it has for itself.
+    /// The host devices assigned exclusively to the container.
     pub devices: Vec<Device>,
-    /// Bounds on what it may use.
+    /// The resource limits.
     pub resources: Resources,
-    /// Who it runs as and what it may do.
+    /// The user, capabilities and security profiles.
     pub security: Security,
-    /// Whose processes it sees.
+    /// The PID namespace to use.
     pub processes: Shared,
-    /// As [`SandboxSpec::runtime`].
+    /// See [`SandboxSpec::runtime`].
     pub runtime: Option<String>,
-    /// As [`SandboxSpec::host_users`].
+    /// See [`SandboxSpec::host_users`].
     pub host_users: bool,
-    /// Give it a terminal; its output then has one stream.
+    /// Allocate a terminal. This merges stdout and stderr.
     pub tty: bool,
     /// Its standard input.
     pub stdin: Stdin,
-    /// A fingerprint of what it was made from, kept as a label: a difference means a new container.
+    /// A hash of the container's definition, stored as a label. If it changes, the container is replaced.
     pub spec_hash: String,
 }
 
 impl ContainerSpec {
-    /// A container that runs what its image says, unbounded, with nothing special about it.
+    /// A container with the image's defaults and no resource limits.
     #[must_use]
     pub fn new(container: Container, sandbox: SandboxId, image: impl Into<String>) -> Self {
         Self {
@@ -218,30 +218,30 @@ impl ContainerSpec {
 /// The standard input of a container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stdin {
-    /// There is none.
+    /// Not connected.
     #[default]
     Closed,
-    /// It stays open, whoever writes to it.
+    /// Stays open while clients attach and detach.
     Open,
-    /// It ends when the first client that writes to it goes away.
+    /// Closes when the first attached client disconnects.
     Once,
 }
 
-/// With whom a container shares something that the kernel can keep apart.
+/// Which kernel namespace a container uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Shared {
-    /// It has its own.
+    /// A private namespace.
     #[default]
     Nothing,
-    /// With the other containers of its pod.
+    /// The namespace shared by the pod's containers.
     Pod,
-    /// With one other container of its pod.
+    /// The namespace of one other container in the pod.
     Container(ContainerId),
-    /// With the machine.
+    /// The host's namespace.
     Host,
 }
 
-/// A path of this machine that a container sees.
+/// A host path or volume that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mount {
     /// The path on this machine; it must exist.
@@ -250,23 +250,23 @@ pub struct Mount {
     pub target: String,
     /// Whether the container may only read it.
     pub read_only: bool,
-    /// What becomes of mounts below it that appear while the container runs.
+    /// The mount propagation mode.
     pub propagation: Propagation,
-    /// With a driver, `source` is the name of a volume of the engine, which is made if it is missing.
+    /// If set, `source` is the name of a Docker volume, which this driver creates if it is missing.
     pub driver: Option<Driver>,
 }
 
-/// A volume driver of the engine.
+/// A Docker volume driver and its options.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Driver {
-    /// Its name.
+    /// The driver's name.
     pub name: String,
-    /// What it makes a volume with.
+    /// The options for creating a volume.
     pub options: Vec<(String, String)>,
 }
 
 impl Mount {
-    /// A mount that the container may write, with nothing special about it.
+    /// A writable bind mount without propagation.
     #[must_use]
     pub fn new(source: PathBuf, target: impl Into<String>) -> Self {
         Self {
@@ -279,35 +279,35 @@ impl Mount {
     }
 }
 
-/// Who sees mounts that appear below a path while a container has it.
+/// Mount propagation: which side sees mounts that are created below the path while the container runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Propagation {
-    /// Only the side that made them.
+    /// New mounts are not propagated.
     #[default]
     None,
-    /// The container sees those of the machine.
+    /// The container sees the host's new mounts.
     HostToContainer,
-    /// The machine sees those of the container as well.
+    /// The container and the host see each other's new mounts.
     Bidirectional,
 }
 
-/// Bounds on what a container may use; `None` is no bound.
+/// The resource limits of a container. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Resources {
-    /// Weight against others when CPU is short; 1024 is one core's worth.
+    /// The relative weight under CPU contention. 1024 corresponds to one core.
     pub cpu_shares: Option<u64>,
     /// CPU time per 100 ms period, in microseconds; 50,000 is half a core.
     pub cpu_quota_micros: Option<u64>,
-    /// Memory, in bytes; beyond it the kernel kills. Swap counts into it.
+    /// The limit for memory plus swap, in bytes. Exceeding it triggers the OOM killer.
     pub memory_bytes: Option<u64>,
     /// Number of processes and threads.
     pub pids: Option<u64>,
-    /// Who the kernel kills first when memory is short: -1000 (last) to 1000 (first).
+    /// The OOM score adjustment, from -1000 (killed last) to 1000 (killed first).
     pub oom_score_adj: Option<i32>,
 }
 
 impl Resources {
-    /// Only the bounds that a running container can change.
+    /// Keeps only the limits that can be changed on a running container.
     #[must_use]
     pub const fn changeable(self) -> Self {
         Self {
@@ -318,44 +318,44 @@ impl Resources {
     }
 }
 
-/// Who a container runs as and what it may do.
+/// The user, capabilities and security profiles of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
     /// The numeric user; the image's if `None`.
     pub run_as_user: Option<i64>,
-    /// The numeric primary group; the image's if `None`. Needs `run_as_user`.
+    /// The numeric primary group; the image's if `None`.
     pub run_as_group: Option<i64>,
-    /// More groups.
+    /// Additional group IDs.
     pub supplemental_groups: Vec<i64>,
-    /// Everything the machine's root may do.
+    /// Grant all privileges of root on the host.
     pub privileged: bool,
-    /// Capabilities to add, as `NET_ADMIN`.
+    /// Capabilities to add, such as `NET_ADMIN`.
     pub add_capabilities: Vec<String>,
     /// Capabilities to drop, or `ALL`.
     pub drop_capabilities: Vec<String>,
     /// Make the container's own file system read-only.
     pub read_only_root: bool,
-    /// Forbid gaining rights by setuid programs.
+    /// Prevent gaining privileges through setuid programs.
     pub no_new_privileges: bool,
-    /// Which system calls it may make. The text of a custom profile is what the engine reads.
+    /// The seccomp profile. A custom one holds the profile's JSON text.
     pub seccomp: Profile,
-    /// What AppArmor lets it do. A custom profile is named, and loaded into the kernel by somebody else.
+    /// The AppArmor profile. A custom one holds the name of a profile that must already be loaded.
     pub app_armor: Profile,
-    /// Parts of its SELinux label, as `level:s0:c1`. Without effect where there is no SELinux.
+    /// Parts of the SELinux label, such as `level:s0:c1`. Ignored on hosts without SELinux.
     pub selinux: Vec<String>,
-    /// Show the parts of `/proc` that are hidden or read-only otherwise.
+    /// Expose the parts of `/proc` that are normally masked or read-only.
     pub all_of_proc: bool,
 }
 
-/// How the kernel confines a container.
+/// A seccomp or AppArmor profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Profile {
-    /// By the engine's own profile.
+    /// Docker's default profile.
     #[default]
     Engine,
-    /// Not at all.
+    /// No confinement.
     Unconfined,
-    /// By this one.
+    /// A custom profile.
     Custom(String),
 }
 
@@ -370,7 +370,7 @@ pub struct Credentials {
     pub server: String,
 }
 
-/// Without the password: this ends up in logs.
+/// Omits the password, because this output is logged.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Credentials({}@{})", self.username, self.server)

@@ -1,5 +1,5 @@
-//! Adds up what a folder takes on the disk, some files at a time. Containers write there meanwhile:
-//! no link is followed, and nothing that is mounted inside is counted.
+//! Sums the disk usage of a directory incrementally. Containers may modify it concurrently, so symlinks are not
+//! followed and nested mounts are not counted.
 
 use std::ffi::OsStr;
 use std::io;
@@ -9,27 +9,27 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat2, statat};
 
-/// Folders that are remembered to be looked into; what is in others is not counted.
+/// Maximum number of directories queued for scanning. The contents of further ones are not counted.
 const FOLDERS_MAX: usize = 100_000;
 
-/// The size of the blocks that the kernel counts in.
+/// The unit of `st_blocks`, in bytes.
 const BLOCK: i64 = 512;
 
-/// A sum that is being made.
+/// A disk usage scan in progress.
 pub struct Walk {
     root: OwnedFd,
-    /// Still to be looked into, relative to the root.
+    /// Directories still to scan, relative to the root.
     folders: Vec<PathBuf>,
-    /// The one that is being read.
+    /// The directory currently being read.
     open: Option<(PathBuf, Dir)>,
     bytes: i64,
 }
 
 impl Walk {
-    /// Begins at a folder.
+    /// Starts a scan at `root`.
     ///
     /// # Errors
-    /// It cannot be opened.
+    /// The directory cannot be opened.
     pub fn new(root: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         Ok(Self {
@@ -40,20 +40,20 @@ impl Walk {
         })
     }
 
-    /// What was found so far, in bytes.
+    /// The usage counted so far, in bytes.
     #[must_use]
     pub const fn bytes(&self) -> i64 {
         self.bytes
     }
 
-    /// Looks at so many more files; says whether there are others.
+    /// Scans up to `files` more entries. Returns whether the scan is unfinished.
     pub fn step(&mut self, files: usize) -> bool {
         for _ in 0..files {
             if self.open.is_none() {
                 let Some(folder) = self.folders.pop() else {
                     return false;
                 };
-                // It may have gone meanwhile.
+                // Ignore errors: the directory may have been deleted meanwhile.
                 self.open = self.read(&folder).ok().map(|dir| (folder, dir));
             }
             self.next();
@@ -78,7 +78,7 @@ impl Walk {
             .and_then(|dir| statat(dir, name, AtFlags::SYMLINK_NOFOLLOW));
         let Ok(found) = found else { return };
         let is_folder = FileType::from_raw_mode(found.st_mode) == FileType::Directory;
-        // A file with several names counts once.
+        // Divide by the link count, so that a hard-linked file counts once in total.
         let names = if is_folder {
             1
         } else {

@@ -1,5 +1,5 @@
-//! Measures what pods with limits take of the disk, one after the other, in a small part of the
-//! time: a volume may have millions of files.
+//! Measures the disk usage of pods that have storage limits, one pod at a time. Throttled, because a volume may have
+//! millions of files.
 
 use std::io;
 use std::path::PathBuf;
@@ -18,27 +18,27 @@ use crate::reconcile::View;
 use crate::sight::{Sight, is_running};
 use crate::work::Tools;
 
-/// How long after all pods were measured it begins again; the kubelet's own.
+/// Pause between two rounds of measurements, as in the kubelet.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Measuring takes no more than one part in so many of the time.
+/// After each measuring step, sleep for this multiple of its duration.
 const SHARE: u32 = 20;
 
-/// Files that are looked at in one go.
+/// Number of files scanned per step.
 const FILES: usize = 2000;
 
-/// Ends pods that take too much.
+/// The task that evicts pods which exceed their storage limits.
 pub struct Watch {
-    /// What it measures with, and where its verdicts go.
+    /// Provides the runtime and volumes to measure, and records evictions.
     pub tools: Arc<Tools>,
-    /// The pods.
+    /// The current pods and their containers.
     pub view: watch::Receiver<View>,
-    /// Notified when a pod has to go.
+    /// Wakes the reconciler when a pod must be evicted.
     pub wake: Arc<Notify>,
 }
 
 impl Watch {
-    /// Runs for as long as it is polled.
+    /// Runs until dropped.
     pub async fn run(self) {
         loop {
             let view = self.view.borrow().clone();
@@ -78,7 +78,9 @@ impl Watch {
             }
             match folder(self.tools.volumes.dir(pod, volume)).await {
                 Ok(bytes) => drop(used.volumes.insert(volume.name.clone(), bytes)),
-                Err(error) => tracing::debug!(%error, pod = %pod.pod, "a volume is not measured"),
+                Err(error) => {
+                    tracing::debug!(%error, pod = %pod.pod, "cannot measure a volume's disk usage")
+                }
             }
         }
         if what == Measured::All {
@@ -95,7 +97,7 @@ impl Watch {
                     used.containers.insert(name, bytes);
                 }
                 Err(error) => {
-                    tracing::debug!(error = %Chain(&error), "a container is not measured");
+                    tracing::debug!(error = %Chain(&error), "cannot measure a container's disk usage");
                 }
             }
             sleep(began.elapsed() * SHARE).await;
@@ -104,7 +106,7 @@ impl Watch {
     }
 }
 
-/// What a folder takes on the disk, in bytes.
+/// The disk usage of a directory, in bytes.
 pub(crate) async fn folder(path: PathBuf) -> io::Result<i64> {
     let mut walk = tokio::task::spawn_blocking(move || Walk::new(&path)).await??;
     loop {

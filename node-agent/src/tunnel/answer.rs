@@ -1,4 +1,4 @@
-//! Which request gets which answer on the reverse connection.
+//! Routes the requests that arrive on a reverse connection to their handlers.
 
 use std::io;
 use std::sync::Arc;
@@ -21,14 +21,15 @@ use super::{Tunnel, beats, logs};
 use crate::chain::Chain;
 use crate::runtime::RuntimeError;
 
-/// Older servers say nothing to an agent that they take; one that they refuse hears of it sooner.
+/// Older servers send no explicit acceptance. The agent counts as accepted once heartbeats have run this long, since a
+/// rejection arrives sooner.
 const UNSAID: Duration = Duration::from_secs(2);
 
-/// An answer as it goes over the wire.
+/// An HTTP response on the reverse connection.
 pub(super) type Answer = Response<UnsyncBoxBody<Bytes, RuntimeError>>;
 
 impl Tunnel {
-    /// Answers one request; what streams goes on for as long as the other side reads.
+    /// Handles one request. A streaming response continues for as long as the server reads it.
     pub(super) async fn answer(
         self: &Arc<Self>,
         request: Request<Incoming>,
@@ -49,7 +50,7 @@ impl Tunnel {
                 Ok(self.heartbeats())
             }
             ("GET", ["refused", why]) => {
-                // A reason of a newer server than this is one to dial on.
+                // Ignore an unknown reason from a newer server, and keep reconnecting.
                 Refusal::parse(why)
                     .into_iter()
                     .for_each(|why| word.refuse(why));
@@ -80,11 +81,11 @@ impl Tunnel {
             ("CONNECT", _) => self.connect(request).await.map(|()| Answer::default()),
             ("GET", _) => Err(Status::failure(
                 Reason::NotFound,
-                format!("nothing is at {}", uri.path()),
+                format!("the agent has no endpoint {}", uri.path()),
             )),
             _ => Err(Status::failure(
                 Reason::MethodNotAllowed,
-                format!("{method} is not understood here"),
+                format!("the agent does not support the method {method}"),
             )),
         };
         answered.unwrap_or_else(|status| refusal(&status))
@@ -109,7 +110,7 @@ impl Tunnel {
         whole(StatusCode::OK, "application/json", body.into())
     }
 
-    /// Takes in an archive of images, and answers with their names.
+    /// Imports an image archive and responds with the image names.
     async fn load_images(&self, archive: Incoming) -> Answer {
         let pieces = archive.into_data_stream();
         let loaded = self.images.load(pieces.map_err(io::Error::other).boxed());
@@ -139,7 +140,7 @@ impl Tunnel {
     }
 }
 
-/// Pings addresses for the leader, and answers with those that replied.
+/// Pings addresses on behalf of the leader, and responds with those that replied.
 async fn ping(addresses: &[&str]) -> Result<Answer, Status> {
     let parsed: Option<_> = addresses.iter().map(|one| one.parse().ok()).collect();
     let addresses = parsed
@@ -155,7 +156,7 @@ async fn ping(addresses: &[&str]) -> Result<Answer, Status> {
     Ok(whole(StatusCode::OK, "application/json", body.into()))
 }
 
-/// An answer that is a failure.
+/// Builds an error response from a `Status`.
 fn refusal(status: &Status) -> Answer {
     let code = StatusCode::from_u16(status.code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let body = serde_json::to_vec(status).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The heartbeats: a line at once, one per beat without end, and one as soon as the node has put
-//! newer endpoints into effect.
+//! The heartbeat stream. Sends one line immediately, one per interval, and an extra one whenever the node has applied
+//! newer endpoints.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use crate::runtime::RuntimeError;
 
-/// Two lines that tell of newer endpoints are so far apart: rollouts change endpoints in bursts,
-/// and a line that comes later says no less.
+/// Minimum delay before an extra heartbeat. Rollouts change endpoints in bursts, and a later heartbeat covers all
+/// earlier changes.
 const APART: Duration = Duration::from_millis(50);
 
 struct Beats {
@@ -25,7 +25,7 @@ struct Beats {
     last: Instant,
 }
 
-/// The lines of one connection. The first beat is due once the stream is first polled.
+/// The heartbeat lines of one connection. The first is sent when the stream is first polled.
 pub(super) fn stream(
     agent_id: String,
     pace: Duration,
@@ -49,7 +49,7 @@ pub(super) fn stream(
 
 fn interval(pace: Duration) -> Interval {
     let mut pacer = tokio::time::interval(pace);
-    // After a pause of the machine one beat is enough.
+    // After the machine was paused, send one heartbeat instead of all the missed ones.
     pacer.set_missed_tick_behavior(MissedTickBehavior::Skip);
     pacer
 }
@@ -73,10 +73,10 @@ impl Beats {
     }
 }
 
-/// Waits until something newer is in effect, and until it may be told.
+/// Waits until a newer revision is applied and `soonest` has passed.
 async fn news(applied: &mut watch::Receiver<Revision>, soonest: Instant) {
     if applied.changed().await.is_err() {
-        // Nobody here makes use of endpoints any more.
+        // The sender is gone, so the revision will never change again.
         std::future::pending().await
     }
     tokio::time::sleep_until(soonest).await;

@@ -1,4 +1,5 @@
-//! `CONNECT UID:PORT`: a TCP connection from a server to a port of one of this node's pods, and to nothing else.
+//! `CONNECT UID:PORT`: proxies a TCP connection from a server to a port of one of this node's pods. No other
+//! destination is allowed.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -14,14 +15,14 @@ use tokio::net::TcpStream;
 use super::Tunnel;
 use crate::runtime::ObservedSandbox;
 
-/// How long a pod on this machine may take to accept a connection.
+/// Timeout for connecting to a local pod.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 
 impl Tunnel {
-    /// Connects to the port, and carries bytes both ways once the request is answered.
+    /// Connects to the pod's port, and relays bytes in both directions after the response is sent.
     ///
     /// # Errors
-    /// 404 if no such pod runs here, 503 if the port takes no connection.
+    /// 404 if the pod is not running on this node, 503 if the connection fails.
     pub(super) async fn connect(&self, request: Request<Incoming>) -> Result<(), Status> {
         let sandbox = self.sandbox(request.uri().host().unwrap_or(""))?;
         let port = request.uri().port_u16().unwrap_or(0);
@@ -32,7 +33,7 @@ impl Tunnel {
             if let Ok(server) = hyper::upgrade::on(request).await
                 && let Err(error) = copy_bidirectional(&mut TokioIo::new(server), &mut pod).await
             {
-                tracing::debug!(%error, port, "a connection to a pod broke");
+                tracing::debug!(%error, port, "a proxied connection to a pod failed");
             }
         });
         Ok(())
@@ -41,17 +42,17 @@ impl Tunnel {
     /// The running sandbox of a pod.
     ///
     /// # Errors
-    /// 404 if no such pod runs here.
+    /// 404 if the pod is not running on this node.
     pub(super) fn sandbox(&self, uid: &str) -> Result<ObservedSandbox, Status> {
         let view = self.view.borrow();
         let sandbox = view.sights.get(uid).and_then(|sight| sight.sandbox());
         sandbox
             .cloned()
-            .ok_or_else(|| Status::failure(Reason::NotFound, "the pod does not run here"))
+            .ok_or_else(|| Status::failure(Reason::NotFound, "the pod is not running on this node"))
     }
 }
 
-/// Connects to a port at the address of a pod.
+/// Connects to a port at a pod's IP address.
 pub(super) async fn dial(sandbox: &ObservedSandbox, port: u16) -> io::Result<TcpStream> {
     let ip = match sandbox.host_network {
         true => Ipv4Addr::LOCALHOST.into(),

@@ -1,5 +1,5 @@
-//! One reverse connection to every server: begun and ended as the list of servers changes. Each
-//! has its own task, so that a server that answers nothing holds up no other.
+//! Keeps one reverse connection to every server, opening and closing them as the server list changes. Each has its own
+//! task, so an unresponsive server does not block the others.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use super::Tunnel;
 use crate::directory::Known;
 
 impl Tunnel {
-    /// Keeps the connections for as long as it is polled; returns if one of the tasks breaks.
+    /// Maintains the connections until dropped. Returns if a connection's task exits unexpectedly.
     pub async fn keep_all(self: Arc<Self>, mut known: watch::Receiver<Arc<Known>>) {
         let mut connected = self.connected.subscribe();
         let mut tasks = JoinSet::new();
@@ -28,7 +28,7 @@ impl Tunnel {
             kept.retain(|server, task| {
                 let stays = wanted.contains(server);
                 if !stays {
-                    tracing::info!(%server, "no longer needed: closing the connection");
+                    tracing::info!(%server, "closing the connection to a server that is no longer needed");
                     task.abort();
                 }
                 stays
@@ -43,7 +43,7 @@ impl Tunnel {
                 Some(ended) = tasks.join_next() => match ended {
                     Err(error) if error.is_cancelled() => {}
                     Err(error) => {
-                        tracing::error!(%error, "a connection's task broke");
+                        tracing::error!(%error, "a server connection task failed");
                         return;
                     }
                     Ok(()) => return,

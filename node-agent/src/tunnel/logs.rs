@@ -1,4 +1,4 @@
-//! `GET /pods/{namespace}/{name}/{uid}/log`: which container's output is meant, and the stream.
+//! `GET /pods/{namespace}/{name}/{uid}/log`: selects the container and streams its log.
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
@@ -16,7 +16,7 @@ use crate::pod::DesiredPod;
 use crate::runtime::{ContainerId, LogOptions, RuntimeError};
 use crate::sight::Sight;
 
-/// Which log is asked for, and how much of it.
+/// The parameters of a log request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Asked {
     name: String,
@@ -32,10 +32,10 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    /// Reads path and query.
+    /// Parses the path segments and the query string.
     ///
     /// # Errors
-    /// A 400 `Status` for a parameter that cannot be read.
+    /// A 400 `Status` for an invalid parameter.
     pub(super) fn parse(name: &str, uid: &str, query: &str) -> Result<Self, Status> {
         let mut asked = Self {
             name: decode(name),
@@ -68,7 +68,7 @@ impl Asked {
             "limitBytes" => self.limit_bytes = Some(value.parse().ok()?),
             "sinceSeconds" => self.since_seconds = Some(value.parse().ok()?),
             "sinceTime" => self.since_time = Some(Millis::parse(value)?),
-            // What concerns only the server's side, such as `pretty`.
+            // Ignore parameters that only concern the server, such as `pretty`.
             _ => {}
         }
         Some(())
@@ -87,10 +87,10 @@ impl Asked {
         }
     }
 
-    /// The container that is meant.
+    /// Selects the container attempt whose log is requested.
     ///
     /// # Errors
-    /// A `Status` in Kubernetes' words if there is none.
+    /// A `Status` in Kubernetes' wording if there is none.
     fn choose(&self, pod: &DesiredPod, sight: &Sight) -> Result<ContainerId, Status> {
         let name = self.container_name(pod)?;
         let bad = |message: String| Status::failure(Reason::BadRequest, message);
@@ -117,7 +117,7 @@ impl Asked {
         if !self.previous {
             return Ok(latest.id.clone());
         }
-        // While a container waits for its restart, the newest attempt is the previous one.
+        // While a container waits for its restart, `--previous` means its newest attempt.
         let previous = if returns(pod, sight, part, latest) {
             Some(latest)
         } else {
@@ -156,7 +156,7 @@ impl Tunnel {
     /// Opens the log of a container.
     ///
     /// # Errors
-    /// A `Status` if there is no such pod or container here.
+    /// A `Status` if the pod or container does not exist on this node.
     pub(super) fn open_log(&self, asked: &Asked) -> Result<Answer, Status> {
         let view = self.view.borrow().clone();
         let pod = view.desired.pods.get(&*asked.uid);

@@ -1,5 +1,5 @@
-//! `POST /pods/UID/session`: exec, attach, or a connection to a port. The first record of the request names the
-//! target; input follows it, and the answer carries the output.
+//! `POST /pods/UID/session`: exec, attach or port-forward. The first record of the request body names the target, and
+//! input follows it. The response body carries the output.
 
 use std::time::Duration;
 
@@ -21,19 +21,20 @@ use crate::chain::Chain;
 use crate::runtime::{ContainerId, Process, RuntimeError};
 use crate::sight::is_running;
 
-/// Records that wait for the server. A full queue holds the process back.
+/// Output records buffered for the server. A full queue applies backpressure to the process.
 const QUEUE: usize = 4;
-/// More records that may wait once a command has ended: the output that the Engine still holds, under 2 MB.
+/// Extra queue capacity after the command exits, for the output that Docker still buffers (under 2 MB).
 const TAIL: usize = 512;
 
-/// An attached client that reads nothing for so long is cut off: it holds up the container, and its end.
+/// An attached client that reads nothing for this long is disconnected, because it blocks the container's output and
+/// its exit.
 const ATTACH_STALL: Duration = Duration::from_secs(20);
 
 impl Tunnel {
-    /// Opens a session. It lasts until the server ends or resets its request.
+    /// Opens a session. It lasts until the server finishes or resets the request.
     ///
     /// # Errors
-    /// 400 if the container does not run, 503 if the Engine or the port refuses.
+    /// 400 if the container is not running, 503 if Docker or the port refuses the connection.
     pub(super) async fn session(&self, uid: &str, body: Incoming) -> Result<Answer, Status> {
         let mut from = StreamReader::new(body.into_data_stream().map_err(std::io::Error::other));
         let target = record::read_target(&mut from).await;
@@ -82,7 +83,8 @@ impl Tunnel {
         let sandbox = self.sandbox(uid)?;
         let socket = match self.runtime.dial_loopback(&sandbox.id, port).await {
             Ok(socket) => socket,
-            // The program may listen on the pod's address alone, or the agent may not enter the pod's network.
+            // Fall back to the pod's IP address: the program may not listen on loopback, or the agent may be unable to
+            // enter the pod's network namespace.
             Err(err) => connect::dial(&sandbox, port)
                 .await
                 .map_err(|_| unavailable(&err))?,
@@ -90,7 +92,7 @@ impl Tunnel {
         drop(socket.set_nodelay(true));
         let (from, to) = socket.into_split();
         let output = stream::unfold(from, |mut from| async {
-            // A reset counts as an end: kubectl gives up all its connections when one reports a failure.
+            // Treat a reset as a normal close, because kubectl drops all its connections when one reports an error.
             let piece = read_some(&mut from).await.ok().flatten();
             Some((
                 piece.map_or(Output::End(End::Exited(0)), Output::Stdout),
@@ -106,7 +108,7 @@ impl Tunnel {
     }
 }
 
-/// Carries both directions, each at its own pace, until the server's request ends, or takes no output for `patience`.
+/// Relays input and output independently, until the server's request ends or it accepts no output for `patience`.
 async fn carry(
     process: Process,
     mut from: impl AsyncRead + Unpin,
@@ -127,10 +129,10 @@ async fn carry(
     };
     let up = async {
         while let Ok(message) = record::read(&mut from).await {
-            // These calls fail when the process has ended, which its output reports.
+            // Errors are ignored: they mean that the process has exited, which the output stream reports.
             match (Input::decode(message), &mut input, &terminal) {
                 (Some(Input::Data(data)), Some(input), _) => drop(input.write_all(&data).await),
-                // A terminal has no half-close: the Engine would end the output too.
+                // Half-close only without a terminal. With one, Docker would close the output too.
                 (Some(Input::Eof), Some(input), None) => drop(input.shutdown().await),
                 (Some(Input::Resize(size)), _, Some(resize)) => drop(resize(size).await),
                 (Some(Input::Data(_) | Input::Eof | Input::Resize(_)) | None, ..) => {}

@@ -138,7 +138,12 @@ async fn requests_are_answered() {
             "container x is not valid",
         ),
         ("nonsense", format!("{log}?tailLines=x"), 400, "tailLines"),
-        ("nothing", "/nothing".into(), 404, "nothing is at /nothing"),
+        (
+            "nothing",
+            "/nothing".into(),
+            404,
+            "the agent has no endpoint /nothing",
+        ),
     ];
     for (name, path, code, words) in cases {
         let (found, body) = ask(&mut sender, Method::GET, &path).await;

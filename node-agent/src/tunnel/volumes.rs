@@ -1,4 +1,4 @@
-//! What servers ask about volumes: the archive, a new volume from an archive, the size, the removal.
+//! Handles the servers' volume requests: export, import, measure and remove.
 
 use std::io::{self, BufWriter, Write};
 
@@ -20,9 +20,9 @@ use crate::identity::wall_clock;
 use crate::runtime::{RuntimeError, Step};
 use crate::work::Pieces;
 
-/// The bytes of a piece of an archive.
+/// Size of an archive chunk, in bytes.
 const PIECE: usize = 64 << 10;
-/// Pieces that wait to be sent.
+/// Number of chunks buffered for sending.
 const PIECES: usize = 4;
 
 impl Tunnel {
@@ -68,7 +68,9 @@ impl Tunnel {
                 let view = self.view.borrow().clone();
                 let remove = move || {
                     if volumes.is_attached(&name, |uid| may_run(&view, uid)) {
-                        return Err(io::Error::other("a pod of the node still has the volume"));
+                        return Err(io::Error::other(
+                            "a pod on the node is still using the volume",
+                        ));
                     }
                     tracing::info!(volume = name, "removing a volume");
                     volumes.managed().remove(&name, &space)
@@ -85,7 +87,7 @@ impl Tunnel {
         ))
     }
 
-    /// The answer ends well only if the whole volume was read.
+    /// Streams a volume's archive. The stream ends with an error unless the whole volume was read.
     fn export(&self, name: String) -> io::Result<Answer> {
         let managed = self.volumes.managed().clone();
         managed.existing(&name)?;
@@ -113,7 +115,7 @@ impl Tunnel {
     }
 }
 
-/// The way from the thread that packs to the connection.
+/// Passes chunks from the archiving thread to the connection.
 struct Pipe(mpsc::Sender<Bytes>);
 
 impl Write for Pipe {
@@ -128,7 +130,8 @@ impl Write for Pipe {
     }
 }
 
-/// Only a pod that has ended is sure not to run: one that was deleted by force may.
+/// Whether a pod may still be running. Only a terminal pod without running containers is known to have stopped; a
+/// force-deleted one may still run.
 fn may_run(view: &crate::reconcile::View, uid: &str) -> bool {
     let phase = view
         .desired

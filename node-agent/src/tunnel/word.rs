@@ -1,4 +1,4 @@
-//! What a server says of this agent on one connection: that it deals with it, or why not.
+//! Tracks whether the server accepted or rejected this agent on one connection.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use super::Redial;
 use crate::refusal::Refused;
 
-/// Another process that speaks for the node may be this one's predecessor, whose end the server has
-/// yet to notice; after this it is somebody else.
+/// How long to tolerate the rejection "another process is this node's agent". That process may be the previous agent,
+/// whose exit the server has not noticed yet.
 const PREDECESSOR_MAX: Duration = Duration::from_secs(15);
 
-/// The word of a server.
+/// The server's decision about this agent on one connection.
 #[derive(Debug, Default)]
 pub(super) struct Word {
     server: String,
@@ -23,7 +23,7 @@ pub(super) struct Word {
 }
 
 impl Word {
-    /// That of a server which has said nothing yet.
+    /// The initial state, before the server has decided.
     pub(super) fn of(server: &Server) -> Self {
         Self {
             server: server.to_string(),
@@ -31,16 +31,16 @@ impl Word {
         }
     }
 
-    /// The server wants heartbeats.
+    /// Records that the server accepted the agent, which it signals by requesting heartbeats.
     pub(super) fn accept(&self) {
         if self.accepted.set(()).is_ok() {
             tracing::info!(server = self.server, "connected");
         }
     }
 
-    /// The server says why it deals no more with this agent.
+    /// Records that the server rejected the agent.
     pub(super) fn refuse(&self, why: Refusal) {
-        // The first reason counts.
+        // Keep only the first reason.
         _ = self.refusal.set(why);
     }
 
@@ -50,7 +50,8 @@ impl Word {
 }
 
 impl Redial {
-    /// Takes notice of how a connection went; says so if the agent is refused for good.
+    /// Updates the reconnect state after a connection closes. Returns the rejection, unless there is none or it may be
+    /// temporary.
     pub(super) fn learn(&mut self, word: &Word, now: Instant) -> Option<Refused> {
         self.worked |= word.was_accepted();
         let Some(why) = word.refusal.get() else {

@@ -1,11 +1,11 @@
-//! The kernel's counters: `/proc` for the machine, cgroups v1 or v2 for containers.
+//! Reads the kernel's usage counters: `/proc` for the machine, cgroups v1 or v2 for containers.
 
 use super::Counters;
 
 /// `/proc/stat` counts hundredths of a second.
 const TICK_NANOS: u64 = 10_000_000;
 
-/// Reads a file.
+/// A function that reads a file; replaceable in tests.
 type Read<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 fn read(path: &str) -> Option<String> {
@@ -16,14 +16,14 @@ pub(super) fn machine() -> Option<Counters> {
     machine_in(&read)
 }
 
-/// The counters of a container, found by its process. There are none if the process is not in that container.
+/// Reads a container's counters through the cgroup of its process. `None` if `pid` is not in that container.
 pub(crate) fn container(id: &str, pid: i32) -> Option<Counters> {
     container_in(&read, id, &read(&format!("/proc/{pid}/cgroup"))?)
 }
 
 fn machine_in(read: Read<'_>) -> Option<Counters> {
     let (stat, memory) = (read("/proc/stat")?, read("/proc/meminfo")?);
-    // The columns user, nice, system, irq and softirq.
+    // Sum the columns user, nice, system, irq and softirq.
     let busy =
         [1, 2, 3, 6, 7].map(|column| stat.split_whitespace().nth(column)?.parse::<u64>().ok());
     let used_kib = field(&memory, "MemTotal:")?.saturating_sub(field(&memory, "MemAvailable:")?);
@@ -62,7 +62,8 @@ fn container_in(read: Read<'_>, id: &str, groups: &str) -> Option<Counters> {
     })
 }
 
-/// The container's group of a controller; v2 has the empty name. The process may be in a group below it.
+/// The container's cgroup path for a controller; pass an empty name for cgroups v2. The process itself may be in a
+/// child cgroup.
 fn group<'a>(groups: &'a str, controller: &str, id: &str) -> Option<&'a str> {
     let mut lines = groups
         .lines()
@@ -73,7 +74,7 @@ fn group<'a>(groups: &'a str, controller: &str, id: &str) -> Option<&'a str> {
     path.strip_suffix(rest.trim_start_matches(|letter| letter != '/'))
 }
 
-/// The number behind a word.
+/// The number that follows `name` in whitespace-separated text.
 fn field(text: &str, name: &str) -> Option<u64> {
     text.split_whitespace()
         .skip_while(|word| *word != name)

@@ -1,9 +1,10 @@
-//! A volume as a tar archive: files, folders and links with owners and modes. Both the volume and the archive
-//! may be hostile. Nothing outside the volume is read or written. Devices, pipes and sockets are left out.
+//! Packs and unpacks a volume as a tar archive of files, directories and links, with owners and modes. Both the volume
+//! and the archive are untrusted: nothing outside the volume is read or written. Devices, pipes and sockets are
+//! skipped.
 //!
-//! The root's entry comes first and last. The last one has the SHA-256 of all bytes before it as the name of its link.
-//! Other programs ignore that field of a folder. A warning goes between those bytes and the last entry, as
-//! `api/src/volume/trailer.rs` describes.
+//! The root directory's entry comes first and again last. The last entry's link name, which other programs ignore for
+//! directories, holds the SHA-256 of the preceding entries. An optional warning goes just before the last entry, as
+//! `skiff_api::volume::trailer` describes.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,25 +22,26 @@ use tar::{Archive, Builder, EntryType, Header};
 
 use super::tree::Entry;
 
-/// The user name of the root's entry. It says that the entry's time is that of the backup.
+/// The user name of the root entry. It marks the entry's mtime as the time of the backup.
 const MARK: &str = "skiff-backup";
-/// The group name of the root's entry. It says that the archive ends with a checksum.
+/// The group name of the root entry. It marks the archive as ending with a checksum.
 const SUMMED: &str = "sha256";
-/// Bytes of a block. The content of each entry is filled up to whole blocks with zeros.
+/// The tar block size. Each entry's content is padded with zeros to a whole number of blocks.
 const BLOCK: u64 = 512;
-/// Bytes of paths that are remembered for hard links. Further links are stored as files.
+/// Memory budget, in bytes, for the paths of hard-linked files. Above it, further hard links are stored as regular
+/// files.
 const LINK_BYTES_MAX: usize = 16 << 20;
-/// Bytes between the contents of two files. The library keeps long names in memory.
+/// Maximum header bytes between two files' contents. Needed because the tar library buffers long names in memory.
 const HEADERS_MAX: u64 = 1 << 20;
-/// Bytes of the disk that an archive must leave free.
+/// Disk space, in bytes, that unpacking must leave free.
 const RESERVE: u64 = 256 << 20;
 
-/// About how many bytes the archive of a folder has.
+/// Estimates the size of a directory's archive, in bytes.
 pub(super) fn estimate(dir: &Path) -> io::Result<u64> {
-    // The root's two entries, and the zeros at the end.
+    // Two root entries and the two zero blocks at the end.
     let mut bytes = 4 * BLOCK;
     Entry::root(dir)?.walk(&mut |Entry { meta, .. }| {
-        // A file with hard links counts for each of them.
+        // A hard-linked file is counted once per link.
         let content = if meta.is_file() { meta.len() } else { 0 };
         bytes = bytes.saturating_add(BLOCK + content.next_multiple_of(BLOCK));
         Ok(())
@@ -47,11 +49,11 @@ pub(super) fn estimate(dir: &Path) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// The files that ended before the size in their header.
+/// The files that shrank while they were being archived.
 #[derive(Default)]
 struct Shrunk {
     count: u64,
-    /// The first of their paths, as many as a warning has room for.
+    /// Their paths, as many as fit in a warning.
     paths: String,
 }
 
@@ -83,7 +85,7 @@ impl Shrunk {
     }
 }
 
-/// Writes the archive of a folder.
+/// Writes the archive of a directory.
 pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
     let header_of = |entry: &Entry| {
         let mut header = Header::new_gnu();
@@ -100,13 +102,13 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
     let (mut links, mut link_bytes, mut shrunk) = (BTreeMap::new(), 0, Shrunk::default());
     root.walk(&mut |entry| {
         let (mut header, Entry { path, file, meta }) = (header_of(entry), entry);
-        // The number of a removed file is used again.
+        // Include the ctime, because the inode number of a deleted file can be reused.
         let identity = (meta.ino(), meta.ctime(), meta.ctime_nsec());
         if meta.is_dir() {
             archive.append_data(&mut header, path, io::empty())
         } else if meta.is_symlink() {
             let target = rustix::fs::readlinkat(file, "", Vec::new())?;
-            // The library tidies a target that fits into the header, as it does a path.
+            // Set the target literally: the tar library would normalize a short target as it does a path.
             match header.set_link_name_literal(target.as_bytes()) {
                 Ok(()) => archive.append_data(&mut header, path, io::empty()),
                 Err(_) => {
@@ -122,7 +124,8 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
                 link_bytes += path.as_os_str().len() + size_of::<(PathBuf, [u64; 3])>();
                 links.insert(identity, path.clone());
             }
-            // Exactly the size in the header, also if the file changes: else its content could pose as entries.
+            // Write exactly the size in the header, even if the file changes. Otherwise its content could be parsed as
+            // archive entries.
             let mut content = File::open(entry.handle())?.take(meta.len());
             let padded = content.by_ref().chain(io::repeat(0)).take(meta.len());
             archive.append_data(&mut header, path, padded)?;
@@ -137,7 +140,7 @@ pub(super) fn pack(dir: &Path, now: Millis, to: impl Write) -> io::Result<()> {
     finish(archive, header, shrunk.warning())
 }
 
-/// Ends an archive with its warning and its checksum.
+/// Writes the optional warning and the final entry with the checksum.
 fn finish(
     mut archive: Builder<Summing<impl Write>>,
     mut root: Header,
@@ -152,7 +155,8 @@ fn finish(
     archive.into_inner()?.flush()
 }
 
-/// Fills an empty folder that no container has. Returns the time of the backup, if the archive tells it.
+/// Unpacks an archive into an empty directory that no container has mounted. Returns the time of the backup, if the
+/// archive records it.
 pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> {
     let (left, sum) = (
         &Cell::new(HEADERS_MAX),
@@ -162,12 +166,14 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
     archive.set_preserve_ownerships(true);
     archive.set_preserve_permissions(true);
     let (mut taken, mut is_empty) = (None, true);
-    // The checksum of the entries so far, while the archive's own is yet to come.
+    // The checksum of the entries read so far; `Some` until the archive's own checksum has been verified.
     let mut unchecked: Option<Context> = None;
     for entry in archive.entries()? {
         let is_first = std::mem::take(&mut is_empty);
         let mut entry = entry.map_err(|error| match is_first {
-            true => io::Error::other(format!("it is no plain tar archive: {error}")),
+            true => io::Error::other(format!(
+                "the input is not an uncompressed tar archive: {error}"
+            )),
             false => error,
         })?;
         let kind = entry.header().entry_type();
@@ -184,22 +190,23 @@ pub(super) fn unpack(from: impl Read, dir: &Path) -> io::Result<Option<Millis>> 
         } else if let Some(found) = unchecked.take() {
             check_sum(entry.header(), found)?;
         } else if is_summed && !is_first {
-            return Err(io::Error::other("the archive has lost its beginning"));
+            return Err(io::Error::other("the beginning of the archive is missing"));
         } else {
             taken = unpack_root(entry.header(), dir)?;
         }
         left.set(HEADERS_MAX);
         if unchecked.is_some() || (is_first && is_summed) {
-            // The library reads the zeros behind a content with the next entry.
+            // Add the entry's zero padding, which the tar library reads only with the next entry.
             let found = unchecked.insert(sum.borrow().clone());
             found.update(&vec![0; (entry.size().wrapping_neg() % BLOCK) as usize]);
         }
     }
-    // The library takes a cut between two entries for the end. A whole archive has a second block of zeros.
+    // The tar library treats truncation between two entries as a normal end. A complete archive has a second zero
+    // block.
     let mut rest = Vec::new();
     archive.into_inner().read_to_end(&mut rest)?;
     if is_empty || unchecked.is_some() || rest.is_empty() || rest.iter().any(|byte| *byte != 0) {
-        return Err(io::Error::other("the archive is cut off or damaged"));
+        return Err(io::Error::other("the archive is truncated or damaged"));
     }
     Ok(taken)
 }
@@ -210,7 +217,7 @@ fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
         return Ok(());
     }
     let why = format!(
-        "no storage space for a file of {bytes} bytes: {} MiB of the disk must stay free",
+        "not enough disk space for a file of {bytes} bytes: the node must keep {} MiB free",
         RESERVE >> 20
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, why))
@@ -221,7 +228,7 @@ fn check_sum(last: &Header, found: Context) -> io::Result<()> {
         return Ok(());
     }
     Err(io::Error::other(
-        "the archive is damaged: its checksum does not match; try again, or from another backup",
+        "the archive is damaged: its checksum does not match; try again, or use another backup",
     ))
 }
 
@@ -238,7 +245,7 @@ fn unpack_root(header: &Header, dir: &Path) -> io::Result<Option<Millis>> {
     Ok(seconds.map(|seconds| Millis(i64::from(seconds) * 1000)))
 }
 
-/// The place of an entry, if the way there has no link and no `..`.
+/// The destination of an entry. Fails if the path is absolute, or contains `..` or a symlink.
 fn inside(dir: &Path, path: &Path) -> io::Result<PathBuf> {
     let mut place = dir.to_owned();
     for part in path.components().filter(|part| *part != Component::CurDir) {
@@ -252,7 +259,7 @@ fn inside(dir: &Path, path: &Path) -> io::Result<PathBuf> {
     Ok(place)
 }
 
-/// A writer that keeps the checksum of what it has written.
+/// A writer that computes a checksum of the bytes written.
 struct Summing<W> {
     to: W,
     sum: Context,
@@ -270,7 +277,7 @@ impl<W: Write> Write for Summing<W> {
     }
 }
 
-/// A reader that keeps the checksum of what it has read, and fails after `left` bytes.
+/// A reader that computes a checksum of the bytes read, and fails after `left` bytes.
 struct Metered<'a, R> {
     from: R,
     left: &'a Cell<u64>,

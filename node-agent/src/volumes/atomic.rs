@@ -1,6 +1,6 @@
-//! Writes the files of a volume so that a reader sees all of the old ones or all of the new ones:
-//! a folder for each version, a link `..data` to the current one, and links through it
-//! (`entries.rs`).
+//! Updates a volume's files atomically, so that readers see either all old or all new files. Each version has its own
+//! directory, the symlink `..data` points to the current one, and the visible files link through it (see the `entries`
+//! module).
 
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -13,10 +13,10 @@ use rustix::fs::{FlockOperation, flock};
 use super::Content;
 use super::entries::{self, Point, Shape};
 
-/// The link to the current version.
+/// The symlink to the current version's directory.
 pub(super) const DATA: &str = "..data";
 
-/// Brings a directory to a content; does nothing if it has it already.
+/// Writes `content` as the volume's new version, unless it is already current.
 pub(super) fn write(dir: &Path, content: &Content, group: Option<u32>) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let _lock = lock(dir)?;
@@ -24,10 +24,11 @@ pub(super) fn write(dir: &Path, content: &Content, group: Option<u32>) -> io::Re
     let current = fs::read_link(dir.join(DATA)).unwrap_or_default();
     if current.to_string_lossy().starts_with(&version) {
         if has(&dir.join(&current), content) {
-            // A write that was cut off may have come this far.
+            // An interrupted write may have switched versions without updating the links, so check them.
             return entries::arrange(dir, None);
         }
-        // The power went before the disk had the files: their names are there, and they are empty.
+        // The current version's files are damaged, typically empty after a power loss. Rewrite them under a different
+        // name.
         if current == Path::new(&version) {
             version.push('~');
         }
@@ -41,8 +42,8 @@ pub(super) fn write(dir: &Path, content: &Content, group: Option<u32>) -> io::Re
     clean(dir, &version)
 }
 
-/// Makes a place in a volume where something else can be mounted. A container that has the whole
-/// volume finds it there; one that has only the folder `below` needs it in the current version.
+/// Creates a mount point inside a volume. For a container that mounts the whole volume, it goes at the top level. For
+/// one that mounts only the subdirectory `below`, it goes into the current version.
 pub(super) fn make_point(dir: &Path, below: &Path, point: Point<'_>) -> io::Result<()> {
     let _lock = lock(dir)?;
     if below.as_os_str().is_empty() {
@@ -59,21 +60,21 @@ pub(super) fn make_point(dir: &Path, below: &Path, point: Point<'_>) -> io::Resu
     }
 }
 
-/// One writer at a time: a container may start while files are brought up to date.
+/// Takes the volume's write lock. Needed because a container start can race with a refresh.
 fn lock(dir: &Path) -> io::Result<File> {
     let dir = File::open(dir)?;
     flock(&dir, FlockOperation::LockExclusive)?;
     Ok(dir)
 }
 
-/// Whether a version has the files of a content as they should be.
+/// Whether a version's directory contains all files of `content` intact.
 fn has(version: &Path, content: &Content) -> bool {
     let mut files = content.iter();
     files.all(|(path, file)| fs::read(version.join(path)).is_ok_and(|bytes| bytes == file.bytes))
 }
 
 fn write_version(fresh: &Path, content: &Content, group: Option<u32>) -> io::Result<()> {
-    // What is there is left of a write that was cut off.
+    // Remove any leftovers of an interrupted write.
     remove(fresh)?;
     fs::create_dir_all(fresh)?;
     for (path, file) in content {

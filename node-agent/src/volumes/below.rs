@@ -1,6 +1,5 @@
-//! Opens what a `subPath` names. Containers may write in the volume at the same time and swap a
-//! folder for a link at any moment. So no name is looked up twice: each step begins at an open
-//! folder, and the kernel refuses a path that leads out of the volume.
+//! Safely opens a `subPath`. Containers may swap a directory for a symlink at any time, so a path is never checked
+//! first and opened later. Each lookup starts at an open directory, and the kernel rejects paths that leave the volume.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -9,24 +8,22 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, fchmod, fstat, mkdirat, openat, openat2};
 use rustix::io::{Errno, Result};
 
-/// The kernel gives up on a path with `..` while somebody renames folders; it is asked again so many
-/// times.
+/// Maximum `openat2` attempts. It fails with `EAGAIN` for a path with `..` during a concurrent rename.
 const TRIES_MAX: u32 = 64;
 
-/// What to do about a path that does not exist.
+/// What to do if the path does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Missing {
-    /// Make its folders, open to the same people as the volume itself.
+    /// Create its directories, with the same mode as the volume.
     Make,
     /// Fail.
     Refuse,
 }
 
-/// Opens a path below an open folder, to be mounted and not to be read. Links are followed as long
-/// as they stay below the folder.
+/// Opens a path beneath `root` with `O_PATH`, for mounting. Symlinks are followed as long as they stay beneath `root`.
 ///
 /// # Errors
-/// `EXDEV` for a path that leads out, `ENOENT` for one that does not exist.
+/// `EXDEV` if the path escapes `root`, `ENOENT` if it does not exist.
 pub(super) fn open(root: impl AsFd, path: &Path, missing: Missing) -> Result<OwnedFd> {
     let root = root.as_fd();
     match existing(root, path) {
@@ -49,7 +46,7 @@ pub(super) fn open(root: impl AsFd, path: &Path, missing: Missing) -> Result<Own
     Ok(found)
 }
 
-/// Whether that is what is wrong with a path.
+/// Whether the error means that the path escapes the volume.
 pub(super) fn leads_out(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::XDEV | Errno::LOOP))
 }
@@ -67,10 +64,10 @@ fn existing(root: impl AsFd, path: &Path) -> Result<OwnedFd> {
     }
 }
 
-/// Makes one folder in an open one.
+/// Creates one directory inside `parent`.
 fn make(parent: &OwnedFd, name: &Path, mode: Mode) -> Result<()> {
     match mkdirat(parent, name, Mode::RWXU) {
-        // Another container was quicker.
+        // Another container created it first.
         Err(Errno::EXIST) => return Ok(()),
         made => made?,
     }

@@ -1,5 +1,5 @@
-//! Attaches the data of claims and NFS servers to a pod. What a claim led to is written to
-//! `pods/UID/claims/VOLUME`, so that containers start again while no server answers.
+//! Attaches PersistentVolumeClaims and NFS volumes to a pod. Each resolved claim is recorded in
+//! `pods/UID/claims/VOLUME`, so that containers can restart while the servers are unreachable.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -15,32 +15,33 @@ use super::{VolumeError, Volumes, host_path, memory_dir, tree};
 use crate::pod::DesiredPod;
 use crate::runtime::{Driver, MountSpace};
 
-/// The folder of a pod with its records.
+/// The subdirectory of a pod that holds its claim records.
 const RECORDS: &str = "claims";
 
-/// The data behind one of a pod's volumes.
+/// The storage behind one of a pod's volumes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Claimed {
     source: Source,
     pub(super) read_only: bool,
-    /// Whether a managed directory may be made. Never so for a record: its directory has existed.
+    /// Whether the managed directory may be created. Always false when read from a record, because the directory has
+    /// existed before.
     #[serde(skip)]
     is_new: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Source {
-    /// By the directory's name.
+    /// A managed volume, by directory name.
     Managed(String),
     Local(PathBuf),
-    /// Path and type.
+    /// A `hostPath` with its path and type.
     Host(String, String),
     Nfs(Export),
-    /// By the name that the engine knows.
+    /// A Docker volume, by name.
     Docker(String, Driver),
 }
 
-/// The name of the claim behind a volume.
+/// The name of the PersistentVolumeClaim that a volume uses, if any.
 pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
     let named = volume
         .persistent_volume_claim
@@ -55,12 +56,12 @@ pub(crate) fn claim_name(pod: &DesiredPod, volume: &Volume) -> Option<String> {
 }
 
 impl Claimed {
-    /// Whether only the Engine knows where the data is.
+    /// Whether this is a Docker volume, whose location only Docker knows.
     pub(crate) const fn is_docker(&self) -> bool {
         matches!(self.source, Source::Docker(..))
     }
 
-    /// Reads the PersistentVolume behind a pod's volume; none if its source is unknown here.
+    /// Reads the PersistentVolume bound to a pod's volume; `None` if its source type is unsupported.
     pub(crate) fn read(volume: &Volume, persistent: &Value) -> Option<Self> {
         let spec = at(persistent, "/spec");
         let field = |pointer| text(spec, pointer).to_owned();
@@ -114,8 +115,8 @@ impl Volumes {
             .join(&volume.name)
     }
 
-    /// The data behind a volume; none for the volumes that the agent fills itself. Fails for a claim that
-    /// is not attached.
+    /// The storage behind a claim or NFS volume; `None` for other volume types. Fails for a claim that is not attached
+    /// yet.
     pub(crate) fn claimed(
         &self,
         pod: &DesiredPod,
@@ -138,7 +139,7 @@ impl Volumes {
         claimed.transpose().map_err(failed(volume, "read", &record))
     }
 
-    /// The path of the data, or its name and its driver.
+    /// The storage's path, or the name and driver of a Docker volume.
     pub(super) fn locate(
         &self,
         pod: &DesiredPod,
@@ -149,13 +150,13 @@ impl Volumes {
             Source::Managed(name) => (self.managed.dir(&name), None),
             Source::Local(path) => (path, None),
             Source::Host(path, _) => (path.into(), None),
-            // Not below the data directory: removing that must not reach into the server.
+            // Mount outside the data directory, so that deleting that directory cannot delete files on the NFS server.
             Source::Nfs(_) => (memory_dir(&pod.pod.uid).join(&volume.name), None),
             Source::Docker(name, driver) => (name.into(), Some(driver)),
         }
     }
 
-    /// Makes the data ready to be mounted.
+    /// Prepares the storage for mounting, and writes its record.
     pub(crate) fn attach(
         &self,
         pod: &DesiredPod,
@@ -193,12 +194,12 @@ impl Volumes {
         write(&record, claimed).map_err(failed(volume, "write", &record))
     }
 
-    /// The node's managed directories.
+    /// The node's managed volumes.
     pub(crate) fn managed(&self) -> &super::Managed {
         &self.managed
     }
 
-    /// Whether a pod of this node whose uid `counts` has a managed directory.
+    /// Whether the managed volume `directory` is attached to any pod for whose uid `counts` returns true.
     pub(crate) fn is_attached(&self, directory: &str, counts: impl Fn(&str) -> bool) -> bool {
         let folders = self
             .stored()
@@ -211,7 +212,8 @@ impl Volumes {
     }
 }
 
-/// A directory that another pod uses keeps its modes: a running database refuses wider ones.
+/// Applies `fsGroup` to a volume. If another pod uses the volume and its root already matches, file modes are left
+/// alone, because a running database rejects wider ones.
 fn apply_fs_group(pod: &DesiredPod, dir: &Path, is_used: bool) -> io::Result<()> {
     let spec = pod.spec();
     let Some(context) = &spec.security_context else {
@@ -232,7 +234,7 @@ fn read(record: &Path) -> io::Result<Claimed> {
     Ok(serde_json::from_slice(&fs::read(record)?)?)
 }
 
-/// A torn record cannot be read, and is written again.
+/// The write is not atomic: a torn record fails to parse and is then rewritten.
 fn write(record: &Path, claimed: &Claimed) -> io::Result<()> {
     fs::create_dir_all(record.parent().unwrap_or(record))?;
     File::create(record)?.write_all(&serde_json::to_vec(claimed)?)

@@ -1,4 +1,4 @@
-//! What the files of a volume hold: from ConfigMaps, Secrets and the downward API. Pure.
+//! Computes the files of ConfigMap, Secret, downward API and projected volumes. Pure.
 
 use std::collections::BTreeMap;
 use std::path::{Component, Path};
@@ -14,82 +14,82 @@ use crate::fields::{self, FieldError, Place};
 use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind, Refs, Wanted};
 
-/// Kubernetes' own default.
+/// Kubernetes' default file mode.
 const MODE_DEFAULT: i32 = 0o644;
 
-/// The files of a volume by their path in it.
+/// A volume's files, by relative path.
 pub type Content = BTreeMap<String, File>;
 
-/// What the files of one volume may hold together, in MiB. Items can name one large value again and again.
+/// Maximum total size of a volume's files, in MiB. Needed because `items` can repeat one large value many times.
 const MEBIBYTES_MAX: usize = 32;
 
-/// The files of a volume so far.
+/// The files collected so far, with their total size.
 #[derive(Default)]
 struct Gathered {
     files: Content,
     bytes: usize,
 }
 
-/// A file of a volume.
+/// A file in a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct File {
-    /// Its permissions.
+    /// The permission bits.
     pub mode: u32,
-    /// What it holds.
+    /// The file's content.
     pub bytes: Vec<u8>,
 }
 
-/// Why a volume cannot be filled (`FailedMount`).
+/// Why a volume cannot be populated (`FailedMount`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentError {
-    /// The object is not there.
+    /// A referenced object does not exist.
     #[error("{} \"{name}\" not found", kind.word())]
     Missing {
-        /// Which kind of object.
+        /// ConfigMap or Secret.
         kind: RefKind,
-        /// Its name.
+        /// The object's name.
         name: String,
     },
     /// The object has no such key.
     #[error("{} \"{name}\" references non-existent config key: {key}", kind.word())]
     NoKey {
-        /// Which kind of object.
+        /// ConfigMap or Secret.
         kind: RefKind,
-        /// Its name.
+        /// The object's name.
         name: String,
-        /// The key looked for.
+        /// The missing key.
         key: String,
     },
-    /// The files hold too much.
-    #[error("its files hold more than {MEBIBYTES_MAX} MiB")]
+    /// The files exceed the size limit.
+    #[error("the volume's files exceed {MEBIBYTES_MAX} MiB in total")]
     TooLarge,
-    /// The servers have given no token.
-    #[error("there is no token of the pod's ServiceAccount")]
+    /// No ServiceAccount token was obtained.
+    #[error("no token is available for the pod's ServiceAccount")]
     NoToken,
-    /// A path that leads out of the volume.
+    /// A file path would escape the volume.
     #[error("path {path:?} must be relative and must not contain '..'")]
     Path {
-        /// As written.
+        /// The path as written in the spec.
         path: String,
     },
-    /// The downward API has no such thing.
-    #[error("file {path:?}")]
+    /// A downward API reference is invalid.
+    #[error("cannot resolve file {path:?}")]
     Field {
-        /// The file.
+        /// The file's path.
         path: String,
-        /// What was asked for.
+        /// The invalid field or resource.
         #[source]
         source: FieldError,
     },
-    /// A part of a projected volume of a kind that is not supported.
+    /// A projected volume has an unsupported source.
     #[error("projected source {kind} is not supported by this node")]
     Unsupported {
-        /// Which kind.
+        /// The source type.
         kind: &'static str,
     },
 }
 
-/// One object as a source of files.
+/// A ConfigMap or Secret that provides files.
 struct Source<'a> {
     kind: RefKind,
     name: &'a str,
@@ -98,12 +98,12 @@ struct Source<'a> {
     mode: i32,
 }
 
-/// The objects that a pod's volumes need.
+/// The ConfigMaps and Secrets that a pod's volumes need.
 #[must_use]
 pub fn wanted(pod: &DesiredPod) -> Wanted {
     let spec = pod.spec();
     let mut wanted = Wanted::new();
-    // Tokens are renewed when the cluster's CAs change.
+    // Fetch the root CA too, because tokens are renewed when the cluster's CAs change.
     if !crate::account::wanted(pod).is_empty() {
         wanted.insert(Ref {
             kind: RefKind::ConfigMap,
@@ -121,8 +121,8 @@ pub fn wanted(pod: &DesiredPod) -> Wanted {
     wanted
 }
 
-/// Whether the files of a volume come from objects of the API. Containers can only read them, and
-/// they follow when the objects change.
+/// Whether a volume's files are generated from API objects. Such volumes are read-only and are updated when the objects
+/// change.
 #[must_use]
 pub fn holds_files(volume: &Volume) -> bool {
     volume.config_map.is_some()
@@ -131,12 +131,12 @@ pub fn holds_files(volume: &Volume) -> bool {
         || volume.projected.is_some()
 }
 
-/// Whether a volume may lack something that it names.
+/// Whether any of a volume's sources is optional, so that files may be missing.
 pub(super) fn is_optional(volume: &Volume) -> bool {
     sources(volume).iter().any(|source| source.optional)
 }
 
-/// What a volume should hold; none if it is not of a kind that holds files of ours.
+/// Computes a volume's files; `None` if they are not generated from API objects.
 pub(super) fn of(
     volume: &Volume,
     pod: &DesiredPod,
@@ -187,7 +187,7 @@ pub(super) fn of(
     Ok(Some(content.files))
 }
 
-/// The objects in a volume, in their order.
+/// The ConfigMaps and Secrets that a volume references, in spec order.
 fn sources(volume: &Volume) -> Vec<Source<'_>> {
     if let Some(map) = &volume.config_map {
         return vec![Source {
@@ -311,7 +311,7 @@ fn add_fields<'a>(
 fn add(content: &mut Gathered, path: &str, mode: i32, bytes: Vec<u8>) -> Result<(), ContentError> {
     let mut parts = Path::new(path).components();
     let plain = parts.all(|part| matches!(part, Component::Normal(_)));
-    // Names that begin with two dots belong to the versions of the volume.
+    // Names starting with `..` are reserved for the volume's version directories.
     if path.is_empty() || !plain || path.starts_with("..") {
         return Err(ContentError::Path {
             path: path.to_owned(),

@@ -1,5 +1,4 @@
-//! Empty directories: on the disk, or in memory as a file system of its own that cannot outgrow its
-//! size.
+//! `emptyDir` volumes: a directory on disk, or a size-limited tmpfs for `medium: Memory`.
 
 use std::ffi::CString;
 use std::fs::{self, Permissions};
@@ -15,10 +14,10 @@ use super::Given;
 use crate::pod::DesiredPod;
 use crate::pod_limit::PodLimit;
 
-/// Where memory is a directory.
+/// The parent directory of memory-backed volumes.
 const MEMORY: &str = "/dev/shm";
 
-/// Where the volumes of a pod are that are in memory.
+/// The directory of a pod's memory-backed volumes.
 pub(super) fn memory_dir(uid: &str) -> PathBuf {
     Path::new(MEMORY).join(format!("skiff-{uid}"))
 }
@@ -27,8 +26,8 @@ pub(super) fn is_memory(source: &EmptyDirVolumeSource) -> bool {
     source.medium.as_deref() == Some("Memory")
 }
 
-/// How large a volume in memory may become, in bytes: its own limit, that of its pod, and what the
-/// node has, whichever is the least. Zero if none is known.
+/// The size of a memory-backed volume, in bytes: the smallest of its `sizeLimit`, the pod's memory limit and the node's
+/// memory. Zero if none is known.
 fn size(pod: &DesiredPod, source: &EmptyDirVolumeSource, node: i64) -> i64 {
     let own = source.size_limit.as_ref();
     let own = own.and_then(|limit| quantity::units(&limit.0).ok());
@@ -38,7 +37,7 @@ fn size(pod: &DesiredPod, source: &EmptyDirVolumeSource, node: i64) -> i64 {
     all.filter(|bytes| *bytes > 0).min().unwrap_or(0)
 }
 
-/// Makes a volume, unless it is there.
+/// Creates the volume unless it exists.
 pub(super) fn make(
     pod: &DesiredPod,
     source: &EmptyDirVolumeSource,
@@ -68,7 +67,7 @@ fn on_disk(dir: &Path, group: Option<u32>) -> io::Result<()> {
     fs::set_permissions(dir, Permissions::from_mode(mode(group)))
 }
 
-/// One that has files already is left as it is: older agents made plain folders.
+/// Mounts a tmpfs. A non-empty directory is left as it is, because older agents used plain directories.
 fn in_memory(dir: &Path, size: i64, group: Option<u32>) -> io::Result<()> {
     let parent = dir.parent().unwrap_or(dir);
     make_own(parent)?;
@@ -81,7 +80,7 @@ fn in_memory(dir: &Path, size: i64, group: Option<u32>) -> io::Result<()> {
         }
         made => made?,
     }
-    // Without a size it could take half of the machine's memory.
+    // Without a size, a tmpfs can use half of the machine's memory.
     let size = (size > 0).then(|| format!("size={size},"));
     let group = (group.map(|group| format!("gid={group},")), mode(group));
     let (size, owner) = (size.unwrap_or_default(), group.0.unwrap_or_default());
@@ -95,7 +94,7 @@ fn in_memory(dir: &Path, size: i64, group: Option<u32>) -> io::Result<()> {
     )?)
 }
 
-/// The container's user is not known here: anybody may write, as with Kubernetes.
+/// World-writable, as in Kubernetes, because the container's user is not known here.
 const fn mode(group: Option<u32>) -> u32 {
     match group {
         Some(_) => 0o2777,
@@ -103,8 +102,8 @@ const fn mode(group: Option<u32>) -> u32 {
     }
 }
 
-/// Makes a directory where everybody may write. Somebody else may have made one of that name, or a
-/// link to somewhere else.
+/// Creates a private directory inside a world-writable one. Fails if another user has already created that name, or if
+/// it is a symlink.
 pub(super) fn make_own(dir: &Path) -> io::Result<()> {
     match fs::DirBuilder::new().mode(0o700).create(dir) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -114,7 +113,9 @@ pub(super) fn make_own(dir: &Path) -> io::Result<()> {
     if found.is_dir() && found.uid() == rustix::process::geteuid().as_raw() {
         Ok(())
     } else {
-        Err(io::Error::other("it is there already, and somebody else's"))
+        Err(io::Error::other(
+            "the path already exists and belongs to another user or is not a directory",
+        ))
     }
 }
 

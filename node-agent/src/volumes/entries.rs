@@ -1,6 +1,5 @@
-//! What a reader finds at the top of a volume of files: links into the current version, and mount
-//! points. A mount point is a folder or a file of its own and stays as long as the volume: the
-//! kernel takes a mount away when its place is removed.
+//! Maintains the visible entries of a volume of generated files: symlinks into the current version, and mount points. A
+//! mount point is a real directory or file and lasts as long as the volume, because deleting it would detach the mount.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,41 +11,41 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::atomic::{DATA, remove};
 
-/// Where an entry is made before it is moved to its place.
+/// The temporary name under which an entry is built before it is renamed into place.
 const DRAFT: &str = "..draft";
 
-/// What a mount needs at its place.
+/// The file type that a mount point must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// For folders.
+    /// For mounting a directory.
     Folder,
-    /// For files, sockets and devices.
+    /// For mounting a file, socket or device.
     File,
 }
 
-/// A place in a volume where something else is to be mounted.
+/// A mount point inside a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Point<'a> {
-    /// Where, relative to the volume.
+    /// The path, relative to the volume.
     pub(super) path: &'a Path,
-    /// What the mount needs there.
+    /// The required file type.
     pub(super) shape: Shape,
 }
 
 /// One entry of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entry {
-    /// A link into the current version.
+    /// A symlink into the current version.
     Link(PathBuf),
-    /// A mount point, or a folder around one.
+    /// A mount point, or a directory that contains one.
     Own(Shape),
 }
 
-/// Entries by path. Paths are compared by their parts: a folder comes right before what it holds.
+/// Entries by path. Paths sort by component, so a directory comes directly before its contents.
 type Entries = BTreeMap<PathBuf, Entry>;
 
-/// The entries of a volume with these files and mount points. A folder that holds a mount point
-/// can't be a link itself; it holds links instead.
+/// Computes a volume's entries from its files and mount points. A directory that contains a mount point cannot be a
+/// symlink, so its files are linked individually.
 fn layout<'a>(
     files: impl IntoIterator<Item = &'a Path>,
     points: impl IntoIterator<Item = Point<'a>>,
@@ -71,13 +70,13 @@ fn layout<'a>(
     entries
 }
 
-/// A path, then the folders around it, without the one that everything is in.
+/// A relative path and its ancestors, excluding the empty root.
 fn parts(path: &Path) -> impl Iterator<Item = &Path> {
     path.ancestors().filter(|path| !path.as_os_str().is_empty())
 }
 
-/// Brings the entries of a volume in line with its current version and its mount points, and adds
-/// one of these.
+/// Updates a volume's entries to match its current version and its mount points. Also adds the mount point `new`, if
+/// given.
 pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
     let (found, version) = (look(dir)?, look(&dir.join(DATA))?);
     let files: Vec<&Path> = own(&version)
@@ -89,7 +88,10 @@ pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
         match at(&dir.join(path))? {
             Some(there) if there == *entry => {}
             Some(Entry::Own(_)) => {
-                let why = format!("{} is a mount point of another kind", path.display());
+                let why = format!(
+                    "{} is already a mount point of a different file type",
+                    path.display()
+                );
                 return Err(io::Error::other(why));
             }
             Some(Entry::Link(_)) | None => put(dir, path, &wanted)?,
@@ -106,7 +108,7 @@ pub(super) fn arrange(dir: &Path, new: Option<Point<'_>>) -> io::Result<()> {
     Ok(())
 }
 
-/// Puts an entry, with all that is in it, into its place at once.
+/// Atomically creates or replaces an entry, including its contents.
 fn put(dir: &Path, path: &Path, wanted: &Entries) -> io::Result<()> {
     let (place, draft) = (dir.join(path), dir.join(DRAFT));
     remove(&draft)?;
@@ -127,8 +129,8 @@ fn put(dir: &Path, path: &Path, wanted: &Entries) -> io::Result<()> {
     remove(&draft)
 }
 
-/// A file that is a mount point in one container is still the volume's own file in the others.
-/// It is written in place: another file there would take the mount away.
+/// Copies a volume file into the mount point at its path, since other containers still read the file there. Writes in
+/// place, because replacing the file would detach the mount.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     let bytes = fs::read(from)?;
     if fs::read(to)? != bytes {
@@ -139,7 +141,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::set_permissions(to, meta.permissions())
 }
 
-/// The entries that are no links.
+/// The entries that are not symlinks.
 fn own(entries: &Entries) -> impl Iterator<Item = Point<'_>> {
     entries.iter().filter_map(|(path, entry)| match entry {
         Entry::Own(shape) => Some(Point {
@@ -150,7 +152,7 @@ fn own(entries: &Entries) -> impl Iterator<Item = Point<'_>> {
     })
 }
 
-/// All entries below a folder, except for the versions of a volume.
+/// Lists all entries under a directory recursively, except the version directories.
 fn look(dir: &Path) -> io::Result<Entries> {
     let mut found = Entries::new();
     let mut folders = vec![PathBuf::new()];

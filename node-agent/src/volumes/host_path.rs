@@ -1,4 +1,4 @@
-//! Paths of the machine in a pod: checked, or made, by the type that the pod names.
+//! `hostPath` volumes: checks or creates the path according to its declared type.
 
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
@@ -8,7 +8,7 @@ use skiff_api::k8s_openapi::api::core::v1::HostPathVolumeSource;
 
 use super::VolumeError;
 
-/// Makes sure that a path is what the pod takes it for.
+/// Checks that the path has the declared type. Creates it if it is missing and the type allows that.
 pub(super) fn check(name: &str, source: &HostPathVolumeSource) -> Result<(), VolumeError> {
     let path = Path::new(&source.path);
     let type_ = source.type_.as_deref().unwrap_or("");
@@ -19,7 +19,7 @@ pub(super) fn check(name: &str, source: &HostPathVolumeSource) -> Result<(), Vol
         source,
     };
     match type_ {
-        // Without a type nothing is checked, but the engine needs something to mount.
+        // An empty type skips the check, but a missing path is still created, because Docker needs something to mount.
         "" if path.exists() => return Ok(()),
         "" | "DirectoryOrCreate" if !path.exists() => fs::create_dir_all(path).map_err(failed)?,
         "FileOrCreate" if !path.exists() => fs::write(path, "").map_err(failed)?,

@@ -1,8 +1,7 @@
-//! Volumes that show the files of an image: a copy for each pod, which goes with the pod.
+//! Image volumes: each pod gets its own copy of the image's files, which is removed with the pod.
 //!
-//! Root unpacks what a stranger has made. Each path is resolved before something is written there, and
-//! nothing is written outside of the volume, whatever links the image has. Devices are left out, and
-//! programs lose the right to run as their owner.
+//! The image is untrusted and is unpacked as root. Each path is resolved before it is written, so no symlink in the
+//! image can cause a write outside the volume. Devices are skipped, and setuid and setgid bits are cleared.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read};
@@ -15,7 +14,7 @@ use tar::Entry;
 use super::{VolumeError, Volumes};
 use crate::pod::DesiredPod;
 
-/// What an engine adds to the files of each container, unless the image has something there.
+/// The directories and files that Docker adds to every container if the image lacks them.
 const ADDED_FOLDERS: [&str; 6] = ["dev", "dev/pts", "dev/shm", "etc", "proc", "sys"];
 const ADDED_FILES: [&str; 6] = [
     ".dockerenv",
@@ -27,11 +26,11 @@ const ADDED_FILES: [&str; 6] = [
 ];
 
 impl Volumes {
-    /// Fills a volume from the archive of a container that was made of its image. The volume is there
-    /// only when it is complete.
+    /// Unpacks the export of a container that was created from the volume's image. The volume's directory appears only
+    /// when it is complete.
     ///
     /// # Errors
-    /// The archive breaks off or leads out of the volume, or the disk said no.
+    /// The archive is truncated or escapes the volume, or a write failed.
     pub fn unpack(
         &self,
         pod: &DesiredPod,
@@ -49,7 +48,7 @@ impl Volumes {
 }
 
 fn unpack(archive: impl Read, dir: &Path) -> io::Result<()> {
-    // No volume has a dot in its name.
+    // This name cannot collide with a volume, since volume names have no dots.
     let draft = dir.with_extension("draft");
     match fs::remove_dir_all(&draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -64,12 +63,12 @@ fn unpack(archive: impl Read, dir: &Path) -> io::Result<()> {
             entry.unpack_in(&draft)?;
         }
     }
-    // What is there under its own name is never looked at again, also after the power went.
+    // Sync before the rename: once the directory exists, its content is never checked again, even after a power loss.
     rustix::fs::syncfs(File::open(&draft)?)?;
     fs::rename(&draft, dir)
 }
 
-/// Whether the volume shows an entry.
+/// Whether an entry belongs in the volume: it is not a device and was not added by Docker.
 fn is_of_image(entry: &Entry<'_, impl Read>) -> io::Result<bool> {
     let path: PathBuf = entry.path()?.components().collect();
     let path = path.strip_prefix("/").unwrap_or(&path);
@@ -78,7 +77,7 @@ fn is_of_image(entry: &Entry<'_, impl Read>) -> io::Result<bool> {
     let kind = entry.header().entry_type();
     let is_device = kind.is_character_special() || kind.is_block_special() || kind.is_fifo();
     let is_added = if kind.is_dir() {
-        // Those that hold something are made with what they hold.
+        // If one of these has content from the image, unpacking that content creates it anyway.
         is_one_of(&ADDED_FOLDERS)
     } else {
         entry.size() == 0 && is_one_of(&ADDED_FILES)

@@ -1,5 +1,5 @@
-//! Managed volumes: the directories below `volumes/` of the data directory. The agent never removes one by its
-//! own judgement, and never unpacks into one that exists.
+//! Managed volumes: the directories under `volumes/` in the data directory. The agent removes one only when a server
+//! requests it, and never unpacks into an existing one.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use skiff_api::volume::FOLDER;
 use super::{archive, remove_all};
 use crate::runtime::MountSpace;
 
-/// The managed volumes of a node. Callers have checked the names.
+/// The managed volumes of a node. Callers must validate volume names.
 #[derive(Clone, Debug)]
 pub struct Managed {
     root: PathBuf,
@@ -29,21 +29,21 @@ impl Managed {
         self.root.join(name)
     }
 
-    /// Where a volume is while it is unpacked or removed. No volume has a dot in its name.
+    /// A volume's temporary path while it is unpacked or removed. It cannot collide, since volume names have no dots.
     fn draft(&self, name: &str) -> PathBuf {
         self.dir(name).with_extension("draft")
     }
 
-    /// The directory of a volume, if it is there.
+    /// The directory of a volume; an error if it does not exist.
     pub(crate) fn existing(&self, name: &str) -> io::Result<PathBuf> {
-        let why = "the volume's directory is not on this node; `skiff volume restore` brings a backup back";
+        let why = "the volume's directory is not on this node; restore it from a backup with `skiff volume restore`";
         let dir = self.dir(name);
         dir.try_exists()?
             .then_some(dir)
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, why))
     }
 
-    /// Makes an empty volume, unless it is there.
+    /// Creates an empty volume unless it exists.
     pub(super) fn create(&self, name: &str) -> io::Result<()> {
         match self.make(&self.dir(name)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
@@ -51,7 +51,8 @@ impl Managed {
         }
     }
 
-    /// Any user of a container may write to a volume. The machine's users cannot reach it.
+    /// Creates a world-writable volume directory, so that containers can run as any user. Its private parent keeps the
+    /// host's users out.
     fn make(&self, dir: &Path) -> io::Result<()> {
         DirBuilder::new()
             .recursive(true)
@@ -59,13 +60,13 @@ impl Managed {
             .create(&self.root)?;
         fs::create_dir(dir)?;
         fs::set_permissions(dir, Permissions::from_mode(0o777))?;
-        // A database syncs its files, but cannot sync the folders above them.
+        // Sync the parent directories too: a database syncs its own files, but cannot reach these.
         dir.ancestors()
             .take(3)
             .try_for_each(|dir| File::open(dir)?.sync_all())
     }
 
-    /// About how many bytes a volume's archive has.
+    /// Estimates the size of a volume's archive, in bytes.
     pub(crate) fn estimate(&self, name: &str) -> io::Result<u64> {
         archive::estimate(&self.existing(name)?)
     }
@@ -73,11 +74,12 @@ impl Managed {
     /// Writes a volume's archive.
     pub(crate) fn export(&self, name: &str, now: Millis, to: impl Write) -> io::Result<()> {
         archive::pack(&self.existing(name)?, now, to)?;
-        // A volume that is removed meanwhile has lost its name before its first file.
+        // Fail if the volume was removed meanwhile. Removal renames the directory before it deletes any file.
         self.existing(name).map(drop)
     }
 
-    /// Makes a volume of an archive. It gets its name when all of it is on the disk. Returns the time of the backup.
+    /// Creates a volume from an archive. The directory gets its final name only after everything is synced to disk.
+    /// Returns the time of the backup.
     pub(crate) fn import(&self, name: &str, from: impl Read) -> io::Result<Option<Millis>> {
         let (dir, draft) = (self.dir(name), self.draft(name));
         if dir.try_exists()? {
@@ -93,7 +95,7 @@ impl Managed {
         Ok(taken)
     }
 
-    /// Removes a volume, and nothing that is mounted in it.
+    /// Removes a volume, without deleting the data of anything mounted inside it.
     pub(crate) fn remove(&self, name: &str, space: &MountSpace) -> io::Result<()> {
         let draft = self.draft(name);
         remove_all(&draft, space)?;

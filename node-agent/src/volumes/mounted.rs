@@ -1,6 +1,6 @@
-//! What is mounted below a folder: taken away before the folder is removed, or made read-only.
-//! A privileged container can mount the machine's disk in a volume for all to see
-//! (`mountPropagation: Bidirectional`). Whoever removes the volume must not remove that.
+//! Finds the mounts under a directory, to unmount them before it is deleted or to make them read-only. With
+//! `mountPropagation: Bidirectional`, a privileged container can mount a host disk inside a volume. Removing the volume
+//! must not delete that disk's data.
 
 use std::ffi::OsString;
 use std::fs;
@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount_remount, unmount};
 
-/// What is mounted where the calling thread is.
+/// The mount table of the calling thread's mount namespace.
 const TABLE: &str = "/proc/thread-self/mountinfo";
 
-/// The options of a mount that have to be said again when it is changed.
+/// Mount options that a remount must repeat in order to preserve them.
 pub(super) const OPTIONS: [(&str, MountFlags); 6] = [
     ("nosuid", MountFlags::NOSUID),
     ("nodev", MountFlags::NODEV),
@@ -24,14 +24,14 @@ pub(super) const OPTIONS: [(&str, MountFlags); 6] = [
     ("relatime", MountFlags::RELATIME),
 ];
 
-/// A line of the kernel's table.
+/// An entry of the mount table.
 #[derive(Debug, PartialEq, Eq)]
 struct Mounted {
     place: PathBuf,
     options: MountFlags,
 }
 
-/// Unmounts all that is below a folder, the innermost first.
+/// Unmounts everything under a directory, innermost first.
 pub(super) fn clear(dir: &Path) -> io::Result<()> {
     let dir = match dir.canonicalize() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -43,7 +43,7 @@ pub(super) fn clear(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Unmounts what is at a path; does nothing if nothing is.
+/// Lazily unmounts a path; does nothing if it is not a mount point.
 pub(super) fn detach(path: &Path) -> io::Result<()> {
     match unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
         Err(Errno::INVAL) => Ok(()),
@@ -51,7 +51,7 @@ pub(super) fn detach(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Makes a mount read-only, and all that are below it.
+/// Makes a mount and all mounts under it read-only.
 pub(super) fn make_read_only(place: &Path) -> io::Result<()> {
     for Mounted { place, options } in below(&fs::read(TABLE)?, place) {
         let flags = options | MountFlags::BIND | MountFlags::RDONLY;
@@ -60,7 +60,7 @@ pub(super) fn make_read_only(place: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The mounts at a folder and below it, the outer ones first.
+/// The mounts at or under a directory, outermost first.
 fn below(table: &[u8], dir: &Path) -> Vec<Mounted> {
     let lines = table.split(|byte| *byte == b'\n');
     let all = lines.filter_map(|line| {
@@ -81,7 +81,7 @@ fn below(table: &[u8], dir: &Path) -> Vec<Mounted> {
         .collect()
 }
 
-/// The kernel writes spaces and line ends in paths as three octal digits: `\040`.
+/// Decodes the octal escapes, such as `\040`, that the kernel uses for whitespace in paths.
 fn unescape(text: &[u8]) -> OsString {
     let mut plain = Vec::with_capacity(text.len());
     let mut rest = text;

@@ -1,5 +1,5 @@
-//! What a container sees of the machine: the volumes of its pod, files that the agent adds, and
-//! mount points where one of them lies inside a volume of files.
+//! Computes a container's mounts: its pod's volumes and the files that the agent adds. Also creates the mount points
+//! for mounts nested inside volumes of generated files.
 
 use std::fs;
 use std::io;
@@ -15,60 +15,60 @@ use crate::env;
 use crate::pod::DesiredPod;
 use crate::runtime::{Mount, MountSpace, Propagation};
 
-/// Where a container leaves its last message if it says nothing else.
+/// The default `terminationMessagePath`.
 const MESSAGE: &str = "/dev/termination-log";
 
-/// The files that every container gets, from the agent or from the engine.
+/// The files that the agent or Docker mounts into every container.
 const GIVEN: [&str; 3] = ["/etc/hostname", "/etc/hosts", "/etc/resolv.conf"];
 
-/// A container that is about to start.
+/// A container that is about to start, with the inputs for its mounts.
 #[derive(Clone, Copy, Debug)]
 pub struct Start<'a> {
-    /// Its pod.
+    /// The container's pod.
     pub pod: &'a DesiredPod,
-    /// Its part of the pod's spec.
+    /// The container's spec.
     pub container: &'a Container,
-    /// Which attempt at it.
+    /// The attempt number.
     pub attempt: u32,
-    /// Its environment.
+    /// The container's environment, for expanding `subPathExpr`.
     pub env: &'a [(String, String)],
-    /// Files that every container gets unless it has something of its own there.
+    /// Files to mount unless the container has its own mount at the same path.
     pub files: &'a [Mount],
-    /// Where the engine looks paths up.
+    /// The mount namespace in which Docker resolves paths.
     pub space: &'a MountSpace,
 }
 
-/// What a container gets to see of the machine.
+/// The mounts of a container.
 #[derive(Debug, Default)]
 pub struct Mounts {
-    /// The paths.
+    /// The mounts to pass to the runtime.
     pub list: Vec<Mount>,
-    /// Keeps those of them that lie below volumes where the engine finds them: until the container
-    /// has started, and no longer.
+    /// The temporary mounts behind any `subPath` or recursively read-only entries. Drop this once the container has
+    /// started.
     pub stage: Option<Stage>,
 }
 
-/// A mount, and what matters for those around it and inside of it.
+/// A mount, with the information needed to handle nested mounts.
 struct Found {
     mount: Mount,
     shape: Shape,
-    /// Set for volumes of files. Nobody else can make mount points there.
+    /// Set for volumes of generated files. They are read-only, so only the agent can create mount points in them.
     room: Option<Room>,
 }
 
-/// Where the mount points inside of a mount are made.
+/// Where to create the mount points for mounts nested inside another mount.
 struct Room {
-    /// The directory of a volume of files.
+    /// The volume's directory.
     volume: PathBuf,
-    /// What the container has of it; empty for all.
+    /// The mounted `subPath`; empty for the whole volume.
     below: PathBuf,
 }
 
 impl Volumes {
-    /// The mounts of a container, and the file for its last message.
+    /// Prepares a container's mounts, including its termination message file.
     ///
     /// # Errors
-    /// [`VolumeError`] for the first that leads nowhere.
+    /// [`VolumeError`] for the first mount that cannot be resolved.
     pub fn mounts(&self, start: &Start<'_>) -> Result<Mounts, VolumeError> {
         let mut stage = None;
         let mut found = Vec::new();
@@ -91,7 +91,7 @@ impl Volumes {
                     .unwrap_or_default()
                     .to_string_lossy()
                     .into(),
-                step: "make a mount point at",
+                step: "create a mount point at",
                 path: point.path.to_owned(),
                 source,
             })?;
@@ -149,7 +149,7 @@ impl Volumes {
         let below = sub_path(mount, start.env)?;
         let propagation = propagation(mount, &below)?;
         let (source, shape) = if below.is_empty() {
-            // What cannot be seen from here is most likely a folder.
+            // If the agent cannot stat the path, assume that it is a directory.
             let is_file = fs::metadata(&dir).is_ok_and(|meta| !meta.is_dir());
             let shape = if is_file { Shape::File } else { Shape::Folder };
             let source = match mount.recursive_read_only.as_deref() {
@@ -173,7 +173,8 @@ impl Volumes {
     }
 }
 
-/// A pod that an older agent has started gets its token with the next refresh.
+/// Creates the token volume's directory. A pod started by an older agent lacks it, and gets its token at the next
+/// refresh.
 fn make_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
     if volume.name != crate::account::VOLUME {
         return Ok(());
@@ -181,7 +182,7 @@ fn make_token_dir(volume: &Volume, dir: &Path) -> Result<(), VolumeError> {
     fs::create_dir_all(dir).map_err(super::claim::failed(volume, "create", dir))
 }
 
-/// The engine mounts a driver's volume as a whole.
+/// The mount of a Docker driver volume. Docker can only mount it whole, so other options are rejected.
 fn of_driver(start: &Start<'_>, asked: &VolumeMount, mount: Mount) -> Result<Found, VolumeError> {
     let is_plain = sub_path(asked, start.env)?.is_empty()
         && propagation(asked, "")? == Propagation::None
@@ -192,7 +193,7 @@ fn of_driver(start: &Start<'_>, asked: &VolumeMount, mount: Mount) -> Result<Fou
         .ok_or(VolumeError::Driver { volume })
 }
 
-/// Has the engine find what is at a path below a volume just now.
+/// Resolves a `subPath` now and bind-mounts it in the staging directory. Returns the path to give to Docker.
 fn show(
     start: &Start<'_>,
     (volume, dir): (&Volume, &Path),
@@ -228,7 +229,7 @@ fn show(
     stage.show(&root, Path::new(path), missing).map_err(failed)
 }
 
-/// Has the engine find a volume of which nothing can be written, whatever is mounted in it.
+/// Bind-mounts a volume in the staging directory, recursively read-only. Returns the path to give to Docker.
 fn show_read_only(
     start: &Start<'_>,
     (volume, dir): (&Volume, &Path),
@@ -243,7 +244,7 @@ fn show_read_only(
     })
 }
 
-/// The stage of a start, which few need.
+/// The staging directory for this start. Created on first use, since few containers need one.
 fn opened<'s>(stage: &'s mut Option<Stage>, start: &Start<'_>) -> io::Result<&'s mut Stage> {
     match stage {
         Some(stage) => Ok(stage),
@@ -251,7 +252,7 @@ fn opened<'s>(stage: &'s mut Option<Stage>, start: &Start<'_>) -> io::Result<&'s
     }
 }
 
-/// What a mount wants of its volume; empty for all of it.
+/// A mount's `subPath` or expanded `subPathExpr`; empty for the whole volume.
 fn sub_path(mount: &VolumeMount, env: &[(String, String)]) -> Result<String, VolumeError> {
     let path = match (&mount.sub_path, &mount.sub_path_expr) {
         (Some(path), _) if !path.is_empty() => path.clone(),
@@ -275,7 +276,7 @@ fn propagation(mount: &VolumeMount, below: &str) -> Result<Propagation, VolumeEr
         Some("Bidirectional") => Propagation::Bidirectional,
         _ => return Ok(Propagation::None),
     };
-    // The engine is given a copy of the path, which hears nothing of mounts in the volume.
+    // Docker gets a private bind mount of a `subPath`, to which mounts in the volume do not propagate.
     if below.is_empty() {
         return Ok(wanted);
     }
@@ -283,8 +284,8 @@ fn propagation(mount: &VolumeMount, below: &str) -> Result<Propagation, VolumeEr
     Err(VolumeError::Propagation { volume })
 }
 
-/// A path in a container as all mounts are compared: from the root, without empty parts and dots.
-/// Kubernetes takes `data` for `/data`.
+/// Normalizes a mount path for comparison: absolute, without empty, `.` or `..` components. Kubernetes treats `data` as
+/// `/data`.
 pub(crate) fn absolute(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
@@ -297,8 +298,7 @@ pub(crate) fn absolute(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// The mount points that have to be made: for each mount whose closest neighbour around it is a
-/// volume of files.
+/// The mount points to create: one for each mount whose closest enclosing mount is a volume of generated files.
 fn points(found: &[Found]) -> Vec<(&Room, Point<'_>)> {
     let all = found
         .iter()
@@ -310,7 +310,7 @@ fn points(found: &[Found]) -> Vec<(&Room, Point<'_>)> {
             (!path.as_os_str().is_empty()).then_some((path, outer))
         });
         let (path, outer) = around.min_by_key(|(path, _)| path.as_os_str().len())?;
-        // Names that begin with two dots belong to the versions of the volume.
+        // Names starting with `..` are reserved for the volume's version directories.
         let is_free = !path.to_string_lossy().starts_with("..");
         let room = outer.room.as_ref().filter(|_| is_free)?;
         Some((room, Point { path, shape }))

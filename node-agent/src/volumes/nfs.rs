@@ -1,4 +1,4 @@
-//! Mounts an NFS export with the kernel alone: a node needs no `mount.nfs`.
+//! Mounts an NFS export directly with mount(2), so that nodes do not need `mount.nfs`.
 
 use std::ffi::CString;
 use std::net::{IpAddr, ToSocketAddrs as _};
@@ -14,7 +14,7 @@ use super::empty_dir::make_own;
 use super::mounted::OPTIONS;
 use crate::runtime::MountSpace;
 
-/// A directory of an NFS server.
+/// A directory exported by an NFS server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Export {
     pub(super) server: String,
@@ -23,7 +23,7 @@ pub(super) struct Export {
 }
 
 impl Export {
-    /// Mounts the export at `dir`, unless it is there.
+    /// Mounts the export at `dir`, unless it is already mounted.
     pub(super) fn mount(&self, dir: &Path, read_only: bool, space: &MountSpace) -> io::Result<()> {
         let address = (self.server.trim_matches(['[', ']']), 0)
             .to_socket_addrs()?
@@ -41,15 +41,15 @@ impl Export {
                 return Ok(());
             }
             mount(&source, dir, "nfs", flags, Some(&*data)).map_err(|error| match error {
-                Errno::NODEV => {
-                    io::Error::other(format!("mount {source}: this node's kernel has no NFS"))
-                }
-                other => io::Error::other(format!("mount {source}: {other}")),
+                Errno::NODEV => io::Error::other(format!(
+                    "cannot mount {source}: this node's kernel has no NFS support"
+                )),
+                other => io::Error::other(format!("cannot mount {source}: {other}")),
             })
         })
     }
 
-    /// Source, flags and data for the kernel. The server's owner gets no devices and no setuid programs here.
+    /// The source, flags and data for mount(2). Always sets `nosuid` and `nodev`, because the NFS server is untrusted.
     fn arguments(&self, address: IpAddr) -> (String, MountFlags, String) {
         let mut flags = MountFlags::NOSUID | MountFlags::NODEV;
         let mut data = format!("addr={address}");

@@ -1,9 +1,8 @@
-//! Mounts what was opened below a volume at a place that no container can write, for as long as the
-//! engine needs to start a container with it. The engine is told that place, so a name inside a
-//! volume is never looked up again.
+//! Bind-mounts an opened `subPath` into a staging directory that no container can write to, until Docker has started
+//! the container. Docker gets the staged path, so it never resolves a path inside a volume itself.
 //!
-//! A stage is a small file system of its own, with one mount in it for each path. An engine that
-//! does not see the agent's mounts finds no such path, and says so, instead of an empty folder.
+//! Each staging directory is a small tmpfs with one mount per path. If Docker cannot see the agent's mounts, it fails
+//! on the missing path instead of mounting an empty directory.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -24,12 +23,12 @@ use super::entries::Shape;
 use super::mounted::{detach, make_read_only};
 use crate::runtime::MountSpace;
 
-/// Where stages are. Not below the data directory: whoever removes that with everything in it would
-/// remove what is mounted there, too.
+/// The parent of the staging directories. Outside the data directory, because deleting that recursively would also
+/// delete the mounted data.
 pub(super) const PLACE: &str = "/run";
 
-/// Paths below volumes, mounted where the engine finds them. They go when this is dropped; mounts
-/// that containers have of them stay.
+/// A staging directory with bind mounts for Docker. Dropping it unmounts them; the containers' own mounts are
+/// unaffected.
 #[derive(Debug)]
 pub struct Stage {
     dir: PathBuf,
@@ -38,16 +37,16 @@ pub struct Stage {
 }
 
 impl Stage {
-    /// A stage for one start of a container.
+    /// Creates the staging directory for one container start.
     ///
     /// # Errors
-    /// The system said no; it needs an agent that may mount.
+    /// A system call failed. The agent needs permission to mount.
     pub(super) fn new(start: &Start<'_>) -> io::Result<Self> {
         let (prefix, name) = (prefix(&start.pod.pod.uid), &start.container.name);
         let dir = Path::new(PLACE).join(format!("{prefix}{name}-{}", start.attempt));
         let space = start.space.clone();
         space.enter(|| {
-            // An agent that was killed may have left one.
+            // Remove any leftover from an agent that was killed.
             clear(&dir)?;
             DirBuilder::new().mode(0o700).create(&dir)?;
             let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
@@ -58,10 +57,10 @@ impl Stage {
         Ok(Self { dir, space, shown })
     }
 
-    /// Mounts a path below a volume here; returns where it is, and what it is.
+    /// Stages a path inside a volume. Returns the staged path and its file type.
     ///
     /// # Errors
-    /// What [`below::open`] says of the path, or the system of the mount.
+    /// [`below::open`] or the mount failed.
     pub(super) fn show(
         &mut self,
         volume: &Path,
@@ -78,10 +77,10 @@ impl Stage {
         Ok((place, shape))
     }
 
-    /// Mounts a whole volume here with all that is mounted in it, and nothing of it can be written.
+    /// Stages a whole volume, including its nested mounts, as read-only.
     ///
     /// # Errors
-    /// It is not there, or the system said no.
+    /// The volume does not exist, or the mount failed.
     pub(super) fn show_read_only(&mut self, volume: &Path) -> io::Result<PathBuf> {
         let place = self.dir.join(self.shown.to_string());
         self.shown += 1;
@@ -98,12 +97,12 @@ impl Stage {
 impl Drop for Stage {
     fn drop(&mut self) {
         if let Err(error) = self.space.enter(|| clear(&self.dir)) {
-            tracing::warn!(dir = %self.dir.display(), %error, "a stage stays");
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot remove a mount staging directory");
         }
     }
 }
 
-/// Removes the stages of a pod that an agent left when it was killed.
+/// Removes a pod's staging directories that a killed agent left behind.
 pub(super) fn clear_all(uid: &str, space: &MountSpace) -> io::Result<()> {
     let prefix = prefix(uid);
     space.enter(|| {
@@ -121,7 +120,7 @@ fn prefix(uid: &str) -> String {
     format!("skiff-{uid}-")
 }
 
-/// What becomes of mounts inside of what is mounted.
+/// Whether a bind mount includes the mounts nested inside its source.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Inner {
     Hidden,
@@ -151,7 +150,7 @@ fn attach(opened: &OwnedFd, place: &Path, inner: Inner) -> io::Result<Shape> {
         place,
         MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH,
     )?;
-    // What is mounted or unmounted below it here must not happen below the volume as well.
+    // Make the mount private, so that mounts and unmounts here do not propagate to the volume.
     mount_change(
         place,
         MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
@@ -159,8 +158,8 @@ fn attach(opened: &OwnedFd, place: &Path, inner: Inner) -> io::Result<Shape> {
     Ok(shape)
 }
 
-/// Removes a stage. What is mounted there is never looked into: a folder that cannot be unmounted
-/// cannot be removed either.
+/// Unmounts and removes a staging directory. Never deletes recursively, so a failed unmount cannot lead to deleting a
+/// volume's data.
 fn clear(dir: &Path) -> io::Result<()> {
     match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

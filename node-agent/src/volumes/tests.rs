@@ -150,7 +150,10 @@ fn one_value_under_many_names_does_not_fill_the_agent() {
     let refs = refs(json!({"big": "x".repeat(1 << 20)}));
     let refused = prepare(&Volumes::new(dir.path()), &pod, &refs).expect_err("too large");
     let said = crate::chain::Chain(&refused).to_string();
-    assert_eq!(said, "volume \"v\": its files hold more than 32 MiB");
+    assert_eq!(
+        said,
+        "cannot populate volume \"v\": the volume's files exceed 32 MiB in total"
+    );
 }
 
 #[test]
@@ -162,22 +165,22 @@ fn what_cannot_be_made_says_why() {
         (
             "a missing object",
             json!({"configMap": {"name": "none"}}),
-            "volume \"v\": configmap \"none\" not found",
+            "cannot populate volume \"v\": configmap \"none\" not found",
         ),
         (
             "a missing key",
             json!({"configMap": {"name": "settings", "items": [{"key": "x", "path": "x"}]}}),
-            "volume \"v\": configmap \"settings\" references non-existent config key: x",
+            "cannot populate volume \"v\": configmap \"settings\" references non-existent config key: x",
         ),
         (
             "a path that leads out",
             json!({"configMap": {"name": "settings", "items": [{"key": "host", "path": "../x"}]}}),
-            "volume \"v\": path \"../x\" must be relative and must not contain '..'",
+            "cannot populate volume \"v\": path \"../x\" must be relative and must not contain '..'",
         ),
         (
             "a kind that is not supported",
             json!({"csi": {"driver": "d"}}),
-            "volume \"v\": its kind of source is not supported by this node",
+            "volume \"v\": this node does not support its volume type",
         ),
         (
             "a file that should be a directory",
@@ -190,7 +193,7 @@ fn what_cannot_be_made_says_why() {
         (
             "a token, which does not exist yet",
             json!({"projected": {"sources": [{"serviceAccountToken": {"path": "t"}}]}}),
-            "volume \"v\": there is no token of the pod's ServiceAccount",
+            "cannot populate volume \"v\": no token is available for the pod's ServiceAccount",
         ),
     ];
     for (name, mut volume, expected) in cases {

@@ -1,5 +1,5 @@
-//! Visits the files of a volume as root while containers may change them. Each name is opened once, in an open
-//! folder. No link is followed and no mount is entered.
+//! Traverses a volume as root while containers may be modifying it. Each name is opened once, relative to an open
+//! directory. Symlinks are not followed and mounts are not entered.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io;
@@ -10,16 +10,16 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 use rustix::io::Errno;
 
-/// Levels of folders. Each takes two file descriptors.
+/// Maximum directory depth. Each level holds two file descriptors.
 const DEPTH_MAX: usize = 200;
-/// What `fsGroup` adds to the mode of a folder.
+/// The mode bits that `fsGroup` adds to a directory.
 const SHARED_FOLDER: u32 = 0o2770;
-/// What `fsGroup` adds to the mode of a file.
+/// The mode bits that `fsGroup` adds to a file.
 const SHARED_FILE: u32 = 0o660;
 
-/// A file, folder or link that is held open.
+/// An open file, directory or symlink.
 pub(super) struct Entry {
-    /// Relative to the volume.
+    /// The path relative to the volume.
     pub(super) path: PathBuf,
     pub(super) file: File,
     pub(super) meta: Metadata,
@@ -38,16 +38,16 @@ impl Entry {
         Self::new(PathBuf::new(), File::open(dir)?)
     }
 
-    /// A path to this very file, whatever has become of its name.
+    /// A `/proc/self/fd` path to the open file, valid even if the file is renamed or replaced.
     pub(super) fn handle(&self) -> String {
         format!("/proc/self/fd/{}", self.file.as_raw_fd())
     }
 
-    /// Visits all that is below this folder, each folder before its content.
+    /// Visits everything under this directory, each directory before its contents.
     pub(super) fn walk(&self, visit: &mut dyn FnMut(&Self) -> io::Result<()>) -> io::Result<()> {
         if self.path.components().count() > DEPTH_MAX {
             return Err(io::Error::other(format!(
-                "folders nest deeper than {DEPTH_MAX} levels"
+                "directories are nested deeper than {DEPTH_MAX} levels"
             )));
         }
         for found in fs::read_dir(self.handle())? {
@@ -72,18 +72,19 @@ impl Entry {
     }
 }
 
-/// Whether [`share`] has been through a volume.
+/// Whether [`share`] has completed on a volume, judging by its root directory.
 pub(super) fn is_shared(dir: &Path, group: u32) -> io::Result<bool> {
     let meta = fs::metadata(dir)?;
     Ok(meta.gid() == group && meta.mode() & SHARED_FOLDER == SHARED_FOLDER)
 }
 
-/// Lets a group read and write a volume. The root comes last, so that it marks the work as complete.
+/// Gives a group read and write access to a volume (`fsGroup`). The root is changed last, so that it marks the work as
+/// complete.
 pub(super) fn share(dir: &Path, group: u32) -> io::Result<()> {
     let mut change = |entry: &Entry| {
         let mode = match &entry.meta {
             meta if meta.is_dir() => meta.mode() | SHARED_FOLDER,
-            // A program must not come to run as the new group.
+            // Clear setgid, so that an executable does not gain the new group's privileges.
             meta if meta.is_file() => (meta.mode() | SHARED_FILE) & !0o2000,
             _ => return Ok(()),
         };

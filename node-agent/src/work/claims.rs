@@ -1,4 +1,4 @@
-//! Follows a pod's claims to their volumes and attaches them, before its sandbox starts.
+//! Resolves a pod's claims to their volumes and attaches them before its sandbox starts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
 use crate::volumes::{Claimed, claim_name};
 
-/// How long a pod waits for a claim before it says so: a new claim is bound a moment after its pod.
+/// How long to wait for a claim before reporting an error. A new claim is bound shortly after its pod is scheduled.
 const BINDING_WAIT: Duration = Duration::from_secs(3);
-/// Between two looks in that time.
+/// Interval between checks during that wait.
 const LOOK: Duration = Duration::from_millis(200);
 
 fn has_fs_group(pod: &DesiredPod) -> bool {
@@ -87,9 +87,9 @@ impl Tools {
                 .iter()
                 .any(is_pod)
         {
-            return Err(format!("claim {name:?} was not made for this pod"));
+            return Err(format!("claim {name:?} was not created for this pod"));
         }
-        let unbound = || format!("claim {name:?} is not bound; its events say why");
+        let unbound = || format!("claim {name:?} is not bound; see its events for the reason");
         let key = volume::volume_ref(&claim).filter(|_| text(&claim, "/status/phase") == "Bound");
         let found = self.object(key.ok_or_else(unbound)?).await?;
         if !volume::are_bound(&claim, &found) {

@@ -1,5 +1,5 @@
-//! The part of a start that only ephemeral containers have. They come after their pod was checked, and their
-//! refusal must not stop the pod.
+//! Start steps specific to ephemeral containers. They are added after the pod was validated, and rejecting one must not
+//! stop the pod.
 
 use skiff_api::k8s_openapi::api::core::v1::{Container, PodSpec};
 
@@ -9,11 +9,11 @@ use crate::pod::DesiredPod;
 use crate::runtime::{ContainerSpec, Shared};
 use crate::sight::is_running;
 
-/// The place of ephemeral containers in a pod.
+/// The field path of a pod's ephemeral containers.
 pub(super) const FIELD: &str = "spec.ephemeralContainers";
 
 impl Work {
-    /// Checks an ephemeral container, and lets it see the processes of its target. Leaves other containers alone.
+    /// Validates an ephemeral container and joins it to its target's PID namespace. Does nothing for other containers.
     pub(super) fn complete_ephemeral(
         &self,
         pod: &DesiredPod,

@@ -1,5 +1,4 @@
-//! The steps before a container is made that give it parts of the node: the seccomp profile that it
-//! names, and devices.
+//! Provides the node resources that a container needs before it is created: its seccomp profile and its devices.
 
 use std::sync::Arc;
 
@@ -13,8 +12,7 @@ use crate::memory::FailureKind;
 use crate::pod::DesiredPod;
 use crate::runtime::ContainerState;
 
-/// Devices that were chosen for a container. Nobody else chooses until this is dropped, which is after
-/// the container was made.
+/// The devices allocated to a container. Holds the allocation lock, so drop it only after the container is created.
 #[derive(Default)]
 pub(super) struct Chosen {
     pub(super) devices: Vec<Device>,
@@ -22,7 +20,7 @@ pub(super) struct Chosen {
 }
 
 impl Work {
-    /// The text of the profile of this node that the container names, if it does.
+    /// Reads the container's `Localhost` seccomp profile, if it uses one.
     pub(super) async fn seccomp(
         &self,
         pod: &DesiredPod,
@@ -41,7 +39,7 @@ impl Work {
         Ok(Some(text))
     }
 
-    /// Devices for a container that asks for some.
+    /// Allocates the devices that a container requests.
     pub(super) async fn devices(&self, wire: &Container) -> Result<Chosen, Stopped> {
         let wanted = devices::wanted(wire);
         if wanted.is_empty() {

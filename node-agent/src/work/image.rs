@@ -1,4 +1,4 @@
-//! Brings a container's image to the node, and tells the pod how that goes.
+//! Pulls a container's image if necessary, and reports the progress in Events.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -14,11 +14,11 @@ use crate::pod::DesiredPod;
 use crate::refs::{Ref, RefKind};
 use crate::runtime::{ImageInfo, Progress, RuntimeError};
 
-/// A pull that takes longer than this says how far it is. It does so again after twice the time, and
-/// so on: the slowest pull makes no more than a handful of events.
+/// Delay before a pull's first progress Event. The delay doubles each time, so even the slowest pull creates only a few
+/// Events.
 const NEWS_AFTER: Duration = Duration::from_secs(15);
 
-/// A container of a pod, as events name it.
+/// The pod and container name that an Event is about.
 type Whose<'a> = (&'a DesiredPod, &'a str);
 
 impl Work {
@@ -64,7 +64,7 @@ impl Work {
         Ok(info)
     }
 
-    /// The logins for an image from the pod's pull secrets.
+    /// The logins for an image, from the pod's pull secrets.
     async fn logins(&self, pod: &DesiredPod, image: &str) -> Result<Vec<Login>, Stopped> {
         let secrets = pod.spec().image_pull_secrets.clone().unwrap_or_default();
         let wanted = secrets.iter().map(|secret| Ref {
@@ -93,7 +93,7 @@ impl Work {
         Ok(logins(image, found))
     }
 
-    /// Goes through the logins until one of them gets the image; without any, asks without.
+    /// Tries each login until a pull succeeds. Pulls anonymously if there are none.
     async fn pull(
         &self,
         whose: Whose<'_>,
@@ -111,7 +111,7 @@ impl Work {
         }
         let has_secrets = whose.0.spec().image_pull_secrets.is_some();
         let mut message = refusal(image, &refused, has_secrets);
-        // Whoever has brought it there by hand does not expect that it is asked for elsewhere.
+        // Add a hint: a user who loaded the image manually may not expect a pull from a registry.
         let here = self.tools.runtime.image(image).await;
         if here.is_ok_and(|found| found.is_some()) {
             message +=
@@ -144,18 +144,18 @@ impl Work {
     }
 }
 
-/// How long ago that was, as exactly as people want to know.
+/// The time since `begin`, truncated to milliseconds for display.
 fn since(begin: Instant) -> Duration {
     let millis = begin.elapsed().as_millis();
     Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
 }
 
-/// What a person wants to know of a pull that takes long.
+/// Describes the progress of a slow pull.
 fn so_far(progress: &Progress) -> String {
     const MB: u64 = 1_000_000;
     match progress.get() {
         (_, 0) => "the registry has not sent anything yet".to_owned(),
-        (done, total) if done >= total => format!("all {} MB are here, unpacking", total / MB),
-        (done, total) => format!("{} MB of {} MB are here", done / MB, total / MB),
+        (done, total) if done >= total => format!("downloaded all {} MB, unpacking", total / MB),
+        (done, total) => format!("downloaded {} MB of {} MB", done / MB, total / MB),
     }
 }

@@ -1,5 +1,5 @@
-//! The volumes of a pod that show the files of an image: fetched as the images of containers are, and
-//! unpacked before the first container starts.
+//! Prepares a pod's image volumes. They are pulled like container images and unpacked before the first container
+//! starts.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::pod::DesiredPod;
 use crate::runtime::{Archive, Container};
 
 impl Work {
-    /// Makes those that are not there yet. They stay as they are for as long as the pod lives.
+    /// Creates the image volumes that do not exist yet. They never change during the pod's lifetime.
     pub(super) async fn image_volumes(&self, pod: &Arc<DesiredPod>) -> Result<(), Stopped> {
         for volume in pod.spec().volumes.iter().flatten() {
             if volume.image.is_some() && !self.tools.volumes.dir(pod, volume).exists() {
@@ -43,8 +43,8 @@ impl Work {
             }
             other @ (Stopped::Failed(..) | Stopped::Runtime(_) | Stopped::Retry(_)) => other,
         })?;
-        // It belongs to the pod, so it goes with the pod if this agent ends before it is removed. No
-        // container of a pod has a dot in its name.
+        // The temporary container belongs to the pod, so it is removed with the pod even if the agent crashes first.
+        // The dot in its name prevents collisions with the pod's containers.
         let container = Container {
             pod: self.pod.clone(),
             name: format!("{}.files", volume.name).into(),
@@ -61,10 +61,10 @@ impl Work {
     }
 }
 
-/// An archive that comes in pieces, for a thread that may wait for them.
+/// Adapts an async stream of archive chunks to `Read`, for use on a blocking thread.
 pub(crate) struct Pieces {
     archive: Archive,
-    /// What is left of the last piece.
+    /// The unread part of the current chunk.
     rest: Bytes,
     runtime: Handle,
 }

@@ -1,4 +1,4 @@
-//! Before the first container of a sandbox starts, the node keeps the pod to its network policies.
+//! Applies a pod's network policies before the first container of its sandbox starts.
 
 use std::net::IpAddr;
 
@@ -8,8 +8,8 @@ use crate::pod::DesiredPod;
 use crate::runtime::ContainerState;
 
 impl Work {
-    /// Learns the address of a new sandbox, and has its rules made while images are pulled. What
-    /// fails here is done again before a container starts.
+    /// Looks up a new sandbox's IP address and registers it, so that its rules are installed while images are pulled.
+    /// If this fails, it is repeated before a container starts.
     pub(super) async fn show_address(&mut self, pod: &DesiredPod) -> Result<(), Stopped> {
         if pod.host_network() {
             return Ok(());
@@ -28,8 +28,8 @@ impl Work {
         Ok(())
     }
 
-    /// Waits until the pod is kept to its policies; not for long, and not again once something of
-    /// it has run.
+    /// Waits, with a timeout, until the pod's network policies are enforced. Skipped once a container has started in
+    /// the sandbox.
     pub(super) async fn isolate(&mut self, pod: &DesiredPod) -> Result<(), Stopped> {
         if pod.host_network() || self.isolated || self.has_begun() {
             return Ok(());
@@ -41,7 +41,7 @@ impl Work {
         };
         self.isolated = true;
         let Some(why) = late else { return Ok(()) };
-        tracing::warn!(pod = %self.pod, why, "starts before its network policies hold");
+        tracing::warn!(pod = %self.pod, why, "starting a pod before its network policies are in effect");
         let message = format!("started before its network policies are in effect: {why}");
         self.tools
             .events
@@ -49,10 +49,10 @@ impl Work {
         Ok(())
     }
 
-    /// Waits for the pod's rules; says why it waits no longer if they are not there.
+    /// Waits for the pod's rules. Returns the reason if the wait timed out.
     async fn enforced(&self, pod: &DesiredPod) -> Result<Option<String>, Stopped> {
         let Some(IpAddr::V4(address)) = self.pod_ip(pod).await? else {
-            return Err(Stopped::Retry("the pod has no address yet".into()));
+            return Err(Stopped::Retry("the pod has no IP address yet".into()));
         };
         let isolation = &self.tools.isolation;
         isolation.tell(pod, address);

@@ -1,4 +1,4 @@
-//! ConfigMaps and Secrets as they were read last: while no server answers, containers start again with them.
+//! Caches ConfigMaps and Secrets, so that containers can restart while the servers are unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,18 +11,19 @@ use crate::pod::{DesiredPod, Pods};
 use crate::refs::Ref;
 use crate::{env, volumes};
 
-/// An object; none if there is no such object.
+/// A cached object; `None` if it does not exist.
 pub(super) type Object = Option<Arc<Value>>;
 
-/// What the servers said last of the objects that the node's pods refer to.
+/// The last fetched version of each object that the node's pods reference.
 #[derive(Debug, Default)]
 pub struct LastRead(Mutex<BTreeMap<Key, Object>>);
 
 impl LastRead {
-    /// What a read has found, or what was known before if no server could say.
+    /// Caches and returns the result of a read. Falls back to the cached value if the servers are unreachable or return
+    /// a 5xx error.
     ///
     /// # Errors
-    /// That of the read, if nothing is known.
+    /// The read's error, if it is a 4xx or nothing is cached.
     pub(super) fn learn(
         &self,
         key: Key,
@@ -39,7 +40,7 @@ impl LastRead {
         }
     }
 
-    /// Forgets what no pod refers to any more.
+    /// Evicts the objects that no pod references any more.
     pub(crate) fn retain(&self, pods: &Pods) {
         let wanted: BTreeSet<Key> = pods.values().flat_map(|pod| wanted(pod)).collect();
         self.lock().retain(|key, _| wanted.contains(key));
@@ -50,7 +51,7 @@ impl LastRead {
     }
 }
 
-/// Where an object is that a pod refers to.
+/// The API key of a referenced object.
 pub(super) fn key(namespace: &str, name: &Ref) -> Key {
     Key::new(name.kind.kind(), namespace, &name.name)
 }

@@ -1,9 +1,7 @@
-//! The end of what comes to a pod: before the containers of a deleted pod are told to stop, nobody
-//! sends them anything new. Whoever is told of an endpoint too late would otherwise send to a port
-//! that nobody listens at.
+//! Drains a deleted pod: before its containers are signalled, waits until no node or gateway sends it new connections.
+//! Otherwise a node with stale endpoints would send traffic to a closed port.
 //!
-//! All of it is bounded, and part of the pod's grace: what does not come in time was not worth
-//! keeping a pod alive for.
+//! Every wait has a timeout and counts against the pod's grace period. After a timeout, the pod stops anyway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,28 +18,27 @@ use crate::plan::{Stop, Why};
 use crate::runtime::PodRef;
 use crate::servers::Servers;
 
-/// How long it may take until the servers have taken the pod out of its services, and this node has
-/// heard of it: one pass of a plan, and one change on a watch.
+/// Timeout for the pod's removal from its Services to reach this node. That takes one controller pass and one watch
+/// event.
 const SEEN_MAX: Duration = Duration::from_secs(2);
 
-/// How long it may take until everybody has put that into effect. Who takes longer is not well, and
-/// not a reason to hold up a rollout.
+/// Timeout for all nodes and gateways to apply the removal. A slower node is unhealthy and must not delay a rollout.
 const APPLIED_MAX: Duration = Duration::from_secs(3);
 
-/// How long a server may wait before it says who is missing.
+/// How long each request waits on the server for the revision to be applied.
 const ASK: Duration = Duration::from_secs(1);
 
-/// The wait before servers that gave no answer are asked again.
+/// Retry delay after a failed request.
 const RETRY: Duration = Duration::from_millis(200);
 
 impl Work {
-    /// Waits until nobody sends the pod anything new, if it is deleted and anybody does.
+    /// If the pod is being deleted and backs a Service, waits until it receives no new connections.
     pub(super) async fn leave(&self, stops: &[Stop]) {
         let deleted = stops.iter().find(|stop| stop.why == Why::Deleted);
         let (Some(pod), Some(stop)) = (&self.desired, deleted) else {
             return;
         };
-        // Who sends to the node's own address does not know the pod.
+        // Skip `hostNetwork` pods: their clients use the node's address and are unaware of the pod.
         if stop.grace.is_zero() || pod.host_network() {
             return;
         }
@@ -57,7 +54,7 @@ async fn until_left(
     grace: Duration,
 ) {
     let began = Instant::now();
-    // Half of the grace at most: the rest is for the containers themselves.
+    // Use at most half of the grace period, and leave the rest to the containers.
     let end = began + grace / 2;
     let seen = timeout_at(end.min(began + SEEN_MAX), out_of_services(catalog, pod)).await;
     let Ok(Some(revision)) = seen else {
@@ -65,12 +62,16 @@ async fn until_left(
     };
     let end = end.min(Instant::now() + APPLIED_MAX);
     match timeout_at(end, in_effect(servers, revision)).await {
-        Ok(()) => tracing::debug!(%pod, waited = ?began.elapsed(), "nobody sends there any more"),
-        Err(_) => tracing::warn!(%pod, waited = ?began.elapsed(), "somebody may still send there"),
+        Ok(()) => {
+            tracing::debug!(%pod, waited = ?began.elapsed(), "pod drained; it receives no new connections")
+        }
+        Err(_) => {
+            tracing::warn!(%pod, waited = ?began.elapsed(), "timed out draining the pod; some nodes may still send it traffic")
+        }
     }
 }
 
-/// The revision as of which no service sends new connections to the pod; none if none ever did.
+/// Waits for the revision from which no Service routes new connections to the pod. `None` if it is not an endpoint.
 async fn out_of_services(
     mut catalog: watch::Receiver<Arc<Catalog>>,
     pod: &PodRef,
@@ -94,7 +95,7 @@ async fn in_effect(servers: &dyn Servers, revision: Revision) {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(error = %Chain(&error), "nobody says who sends where");
+                tracing::debug!(error = %Chain(&error), "cannot check which nodes have applied the endpoint change");
                 sleep(RETRY).await;
             }
         }

@@ -1,5 +1,5 @@
-//! What a container is told of names: its `/etc/resolv.conf`, its `/etc/hosts` and the variables of
-//! services.
+//! Sets up name resolution for a container: its `/etc/resolv.conf`, its `/etc/hosts` and the Service environment
+//! variables.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -21,32 +21,32 @@ use crate::resolv_conf::of_pod;
 use crate::resolver::ClusterDns;
 use crate::runtime::Mount;
 
-/// Where resolvers look whom to ask, in `/etc`.
+/// The name of the resolver configuration file in `/etc`.
 const RESOLV_CONF: &str = "resolv.conf";
 
-/// Where they look before they ask anybody, in `/etc`.
+/// The name of the hosts file in `/etc`.
 const HOSTS: &str = "hosts";
 
-/// How long a start waits for the services to be listed once; then it is tried again.
+/// How long a start waits for the initial list of Services. After that it fails and is retried.
 const SERVICES_MAX: Duration = Duration::from_secs(5);
 
-/// What is known of names on this node.
+/// The inputs for pods' `resolv.conf` and `hosts` files.
 #[derive(Clone, Debug)]
 pub struct Names {
-    /// The node's resolver, once it has an address.
+    /// The node's DNS server, once it has an address.
     pub cluster: watch::Receiver<Option<ClusterDns>>,
-    /// The machine's own `resolv.conf`.
+    /// The path of the host's `resolv.conf`.
     pub host_file: PathBuf,
-    /// The machine's own table of hosts.
+    /// The path of the host's hosts file.
     pub hosts: PathBuf,
 }
 
-/// What is done with a file that is there.
+/// What to do if the file already exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Existing {
-    /// It is written again, for a new sandbox.
+    /// Rewrite it. Used for a new sandbox.
     Renew,
-    /// It stays: all containers of a sandbox have the same, and may have changed it.
+    /// Keep it: the containers of a sandbox share the file and may have edited it.
     Keep,
 }
 
@@ -85,8 +85,7 @@ impl Tools {
         name.map_err(|why| Stopped::Failed(FailureKind::Sandbox, why))
     }
 
-    /// Writes the file that a pod's containers get as `/etc/hosts`, for the address that the pod
-    /// has now.
+    /// Writes the file that a pod's containers get as `/etc/hosts`, using the pod's current IP address.
     pub(super) async fn write_hosts(
         &self,
         pod: &Arc<DesiredPod>,
@@ -98,8 +97,8 @@ impl Tools {
             let cluster = self.names.cluster.borrow().clone();
             let name = Hostname::of(pod, cluster.as_ref());
             let name = name.map_err(|none| Stopped::Retry(none.to_string()))?;
-            let address =
-                address.ok_or_else(|| Stopped::Retry("the pod has no address yet".to_owned()))?;
+            let address = address
+                .ok_or_else(|| Stopped::Retry("the pod has no IP address yet".to_owned()))?;
             Some(hosts::of_pod(&pod.spec(), address, &name))
         };
         let (volumes, pod) = (self.volumes.clone(), Arc::clone(pod));
@@ -114,7 +113,7 @@ impl Tools {
         .await
     }
 
-    /// The mounts of these files.
+    /// The mounts of `/etc/resolv.conf` and `/etc/hosts`.
     pub(super) fn name_files(&self, pod: &DesiredPod, wire: &Container) -> [Mount; 2] {
         let mount = |name| {
             let source = self.volumes.shared_file(&pod.pod.uid, name);
@@ -130,7 +129,7 @@ impl Tools {
         [resolv_conf, mount(HOSTS)]
     }
 
-    /// The variables of services, once all services are known.
+    /// Waits for the list of Services, and returns the pod's Service environment variables.
     pub(super) async fn service_env(
         &self,
         pod: &DesiredPod,
@@ -138,14 +137,16 @@ impl Tools {
         let mut catalog = self.catalog.clone();
         let known = timeout(SERVICES_MAX, catalog.wait_for(|catalog| catalog.synced)).await;
         let Ok(Ok(catalog)) = known else {
-            return Err(Stopped::Retry("the services are not known yet".into()));
+            return Err(Stopped::Retry(
+                "the list of Services has not been received yet".into(),
+            ));
         };
         let catalog: &Catalog = &catalog;
         Ok(env::services(catalog, &pod.pod.namespace, &pod.spec()))
     }
 }
 
-/// A machine without the file asks nobody.
+/// Reads the host's `resolv.conf`. A missing file means no name servers.
 fn read(path: &Path) -> ResolvConf {
     let text = std::fs::read_to_string(path);
     text.map(|text| ResolvConf::parse(&text))

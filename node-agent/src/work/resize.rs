@@ -1,4 +1,4 @@
-//! The step that changes the bounds of a running container.
+//! The action that changes a running container's resources.
 
 use super::Work;
 use crate::chain::Chain;
@@ -8,8 +8,8 @@ use crate::resize::RESIZE;
 use crate::runtime::{ContainerId, Resources};
 
 impl Work {
-    /// A failure is kept for the pod's status and for the pause before the next try. The other steps do
-    /// not need this one.
+    /// Resizes a container. A failure is recorded for the pod's status and the back-off, but does not block other
+    /// actions.
     pub(super) async fn resize(&self, id: &ContainerId, resources: &Resources) {
         let resized = self.tools.runtime.resize_container(id, resources).await;
         let Err(error) = resized else {

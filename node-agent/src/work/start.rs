@@ -1,4 +1,4 @@
-//! The steps that start things: sandbox, container, hook.
+//! The actions that start a sandbox or a container, including the `postStart` hook.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,18 +19,17 @@ use crate::probe::Hooked;
 use crate::runtime::{ContainerId, RuntimeError};
 use crate::volumes::{Mounts, Start};
 
-/// How long a `postStart` hook may take. Kubernetes sets no bound; without one, a hook that hangs
-/// would hold its pod for ever.
+/// Timeout of a `postStart` hook. Kubernetes has none, but a hung hook would block its pod forever.
 const HOOK_MAX: Duration = Duration::from_secs(3600);
 
-/// How long a pod waits for the pod network before it says so: with a new node it takes a moment.
+/// How long to wait for the pod network before reporting an error. On a new node it takes a moment to come up.
 const NETWORK_WAIT: Duration = Duration::from_secs(3);
 
 impl Work {
     fn wanted(&self) -> Result<Arc<DesiredPod>, Stopped> {
         self.desired
             .clone()
-            .ok_or_else(|| Stopped::Retry("the pod is gone".into()))
+            .ok_or_else(|| Stopped::Retry("the pod was deleted".into()))
     }
 
     pub(super) async fn start_sandbox(&mut self, attempt: u32) -> Result<(), Stopped> {
@@ -52,7 +51,7 @@ impl Work {
             self.network().await?;
             spec.hostname = self.tools.hostname(&pod)?;
         }
-        // After that: the file names the node's resolver, which is on the network.
+        // Must follow the wait for the network, because the file needs the DNS server's address on that network.
         self.tools.write_resolv_conf(&pod, Existing::Renew).await?;
         let permit = self.tools.starts.acquire().await;
         let made = self.tools.runtime.run_sandbox(&spec).await;
@@ -71,7 +70,7 @@ impl Work {
         self.show_address(&pod).await
     }
 
-    /// Waits for the pod network; where it takes long, the pod tells why it waits.
+    /// Waits for the pod network. After a timeout, fails with the reason why it is not ready.
     async fn network(&self) -> Result<(), Stopped> {
         let mut network = self.tools.network.clone();
         let ready = network.wait_for(|state| state.blocked().is_none());
@@ -135,7 +134,7 @@ impl Work {
         Ok(())
     }
 
-    /// What is wrong with the mounts of one container is a fault of its configuration.
+    /// Prepares a container's mounts. A failure counts as a configuration error of that container.
     async fn mounts(
         &self,
         pod: &Arc<DesiredPod>,
@@ -189,7 +188,7 @@ impl Work {
             let admitted = self.tools.fence.admit(&pod.pod.uid, &id).await;
             admitted.map_err(|why| Stopped::Failed(FailureKind::Run, why))?;
         }
-        // Before it starts: from then on it may be seen running.
+        // Mark the hook before the start, so that the container is never seen as running and ready without it.
         let hooked = post_start_hook(wire).map(|_| self.tools.hooks.begin(&id));
         let started = self.tools.runtime.start_container(&id).await;
         drop(permit);
@@ -203,7 +202,7 @@ impl Work {
         Ok((id, hooked))
     }
 
-    /// A `postStart` hook that fails ends the container, as Kubernetes does.
+    /// Runs the `postStart` hook. If it fails, the container is stopped, as in Kubernetes.
     async fn post_start(
         &self,
         pod: &DesiredPod,
@@ -256,16 +255,16 @@ fn post_start_hook(wire: &Container) -> Option<&LifecycleHandler> {
     wire.lifecycle.as_ref()?.post_start.as_ref()
 }
 
-/// Tells failures that the plan must know of from those that another look will show.
+/// Classifies a runtime error as either a failure of the pod, or a transient error that the next pass resolves.
 pub(super) fn sort_out(error: RuntimeError, kind: FailureKind) -> Stopped {
     match error {
-        // An engine that is away says nothing about the pod.
+        // A Docker outage is not the pod's fault.
         RuntimeError::Unreachable { .. }
-        // Somebody was quicker, or it is our own of before: the next look adopts it.
+        // The container already exists, from a race or an earlier try. The next pass adopts it.
         | RuntimeError::NameTaken { .. }
-        // The pod network went away meanwhile: the next try waits for it.
+        // The pod network disappeared meanwhile. The next attempt waits for it.
         | RuntimeError::NoNetwork
-        // The sandbox died meanwhile: the next look sees it.
+        // The sandbox died meanwhile. The next pass notices that.
         | RuntimeError::Gone { .. } => Stopped::Runtime(error),
         RuntimeError::ImageName { .. } => {
             let message = format!("Failed to apply default image tag: {error}");

@@ -1,5 +1,5 @@
-//! The steps that end containers (hook, signal, patience, kill) and that remove them. Nothing here
-//! can make a container live longer than its grace, or a moment after it.
+//! The actions that stop containers (`preStop` hook, signal, grace period, kill) and remove them. No step can keep a
+//! container running more than briefly past its grace period.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -15,12 +15,13 @@ use crate::plan::{Stop, Why};
 use crate::pod::RestartPolicy;
 use crate::runtime::ContainerId;
 
-/// What a container has at least once it is told to end, whatever a hook or others have used up, unless it has
-/// no grace at all. Kubernetes'.
+/// Minimum time between the stop signal and the kill, even if a hook has used up the grace period. Does not apply to a
+/// grace period of zero. Same as in Kubernetes.
 const GRACE_MIN: Duration = Duration::from_secs(2);
 
 impl Work {
-    /// Ends containers, all at the same time. Those that end after others of their pod share its grace with them.
+    /// Stops containers concurrently. When the whole pod is stopping, containers that stop later (sidecars) get only
+    /// the rest of the same grace period.
     pub(super) async fn stop(&mut self, stops: &[Stop]) -> Result<(), Stopped> {
         let first = *self.ending.get_or_insert_with(Instant::now);
         let left = self.leave(stops).boxed().shared();
@@ -36,8 +37,8 @@ impl Work {
         join_all(all).await.into_iter().collect()
     }
 
-    /// Removes a container, and the file with its last message: it may be large, and the pod's
-    /// directory stays for as long as the pod does.
+    /// Removes a container and its termination message file. The file may be large, and would otherwise remain until
+    /// the pod is deleted.
     pub(super) async fn remove_container(&self, id: &ContainerId) -> Result<(), Stopped> {
         let removed = self.tools.runtime.remove_container(id).await;
         removed.map_err(Stopped::Runtime)?;
@@ -51,14 +52,15 @@ impl Work {
             .message_file(&self.pod.uid, name, attempt);
         match tokio::fs::remove_file(&file).await {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                tracing::warn!(pod = %self.pod, file = %file.display(), %error, "file stays");
+                tracing::warn!(pod = %self.pod, file = %file.display(), %error, "cannot remove a termination message file");
             }
             Err(_) | Ok(()) => {}
         }
         Ok(())
     }
 
-    /// Hooks run while the pod is still sent something, signals come only then.
+    /// Stops one container. The `preStop` hook runs while the pod is being drained, and the signal is sent after both
+    /// have finished.
     async fn stop_one(
         &self,
         stop: &Stop,
@@ -93,7 +95,7 @@ impl Work {
             .map_err(Stopped::Runtime)
     }
 
-    /// Whether the container is started anew whatever it exits with: Kubernetes' rule.
+    /// Whether the container is restarted regardless of its exit code, by Kubernetes' rules.
     fn starts_anew(&self, stop: &Stop) -> bool {
         let policy = self.desired.as_ref().map(|pod| pod.restart);
         match stop.why {
@@ -105,7 +107,7 @@ impl Work {
 
     fn announce(&self, stop: &Stop) {
         let Some(pod) = &self.desired else {
-            tracing::info!(pod = %self.pod, container = %stop.name, "stopping an orphan");
+            tracing::info!(pod = %self.pod, container = %stop.name, "stopping a container whose pod no longer exists");
             return;
         };
         let message = match &stop.why {

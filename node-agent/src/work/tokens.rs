@@ -1,4 +1,4 @@
-//! Gets the tokens of a pod's ServiceAccount, and keeps them until they are due.
+//! Requests a pod's ServiceAccount tokens and caches them until they are due for renewal.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use crate::memory::FailureKind;
 use crate::pod::{DesiredPod, Pods};
 use crate::refs::{Data, RefKind, Refs};
 
-/// The tokens of the node's pods, by the pod's uid.
+/// The cached tokens of the node's pods, by pod uid and token parameters.
 #[derive(Default)]
 pub struct Tokens(Mutex<BTreeMap<(Arc<str>, Terms), Issued>>);
 
@@ -21,12 +21,12 @@ pub struct Tokens(Mutex<BTreeMap<(Arc<str>, Terms), Issued>>);
 struct Issued {
     text: String,
     at: Millis,
-    /// The cluster's CAs at that time. A token ends with the CA that signed it.
+    /// The cluster's CAs when the token was issued. A token becomes invalid when the CA that signed it is retired.
     trust: Option<Data>,
 }
 
 impl Tokens {
-    /// Forgets the tokens of pods that are gone.
+    /// Drops the tokens of pods that no longer exist.
     pub(crate) fn retain(&self, pods: &Pods) {
         self.lock().retain(|(uid, _), _| pods.contains_key(uid));
     }
@@ -37,7 +37,7 @@ impl Tokens {
 }
 
 impl Tools {
-    /// Adds a pod's tokens to what its volumes are made from. A token that cannot be renewed stays.
+    /// Adds a pod's tokens to `refs`, renewing those that are due. Keeps the old token if renewal fails.
     pub(super) async fn add_tokens(
         &self,
         pod: &DesiredPod,

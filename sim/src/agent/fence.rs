@@ -1,4 +1,4 @@
-//! A node's side of fencing: the agent's real leases, and a watchdog that outlives the agent.
+//! The node side of fencing: the agent's real lease logic, and a watchdog that outlives the agent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::event::Event;
 use crate::mutation::Mutation;
 use crate::time::Time;
 
-/// The watchdog kills so many milliseconds after the end of a lease at most.
+/// Maximum delay, in milliseconds, between the expiry of a lease and the watchdog's kill.
 const LATE: u64 = 300;
 
-/// The watchdog of a machine, since its start.
+/// A machine's watchdog. Its state is reset when the machine boots.
 #[derive(Debug, Default)]
 pub(super) struct Watchdog {
     booted: Time,
-    /// When the containers of each pod are killed, on the machine's clock.
+    /// The kill deadline of each fenced pod, on the machine's clock.
     ends: BTreeMap<Arc<str>, Duration>,
 }
 
@@ -35,12 +35,12 @@ impl Watchdog {
         }
     }
 
-    /// The time since the machine started.
+    /// The time since the machine booted.
     pub(super) const fn clock(&self, context: &Context) -> Duration {
         context.now.since(self.booted)
     }
 
-    /// A new agent takes back what its predecessor has added at its farewell.
+    /// When a new agent starts, undoes the lease extension from its predecessor's shutdown notice.
     pub(super) fn take_over(&mut self, context: &mut Context, node: usize) {
         let last = self.clock(context) + LEASE;
         for (uid, end) in self.ends.clone() {
@@ -57,7 +57,7 @@ impl Watchdog {
 }
 
 impl Turn<'_> {
-    /// Changes the leases, and tells the watchdog.
+    /// Changes the leases and updates the watchdog's deadlines.
     pub(super) fn change_leases(
         &mut self,
         context: &mut Context,
@@ -70,7 +70,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Puts a pod whose container is about to start under its lease. Returns whether it has one.
+    /// Arms the watchdog for a pod whose container is about to start. Returns whether the pod has a valid lease.
     pub(super) fn admit(&mut self, context: &mut Context, uid: &Arc<str>) -> bool {
         self.guard(context, uid);
         self.brain.leases.admits(uid, self.watchdog.clock(context))
@@ -85,7 +85,7 @@ impl Turn<'_> {
 }
 
 impl Agent {
-    /// Kills the containers whose lease is over.
+    /// Kills the containers whose lease has expired.
     pub(crate) fn watch(&mut self, context: &mut Context) {
         let now = self.watchdog.clock(context);
         let (due, held) = std::mem::take(&mut self.watchdog.ends)

@@ -1,5 +1,5 @@
-//! Keeps the node's own object true, as the agent's keeper does: correct, correct again when somebody
-//! else wrote into it. Before that it joins: then the servers make the object.
+//! Keeps the node's own Node object up to date, like the real agent, and corrects changes by others. If the object is
+//! missing it is created, which stands for joining.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use crate::event::Task;
 use crate::follow::{Follow, News};
 use crate::message::{Call, Peer};
 
-/// A change of the object is looked at after this.
+/// Delay between a change of the Node and the next sync.
 const SOON: Duration = Duration::from_millis(20);
 
-/// What is known of the node's object.
+/// The agent's view of its Node object.
 #[derive(Debug)]
 pub(super) struct Keeper {
     pub(super) follow: Follow,
@@ -42,7 +42,7 @@ impl Keeper {
 }
 
 impl Turn<'_> {
-    /// Learns what became of the node's object.
+    /// Applies an event from the watch on the node's own Node.
     pub(super) fn learn_of_node(&mut self, context: &mut Context, news: Option<News>) {
         let keeper = &mut self.brain.keeper;
         let delay = match news {
@@ -67,7 +67,7 @@ impl Turn<'_> {
         context.after(delay, event);
     }
 
-    /// Writes what is not as it should be.
+    /// Creates the Node, or patches the fields that are out of date.
     pub(super) fn keep_node(&mut self, context: &mut Context) {
         let keeper = &self.brain.keeper;
         if keeper.under_way || !keeper.synced {

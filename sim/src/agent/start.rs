@@ -1,4 +1,4 @@
-//! Starting and killing agents and the machines under them.
+//! Starts, stops and kills simulated agents and their machines.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -23,20 +23,20 @@ use crate::message::{Call, Peer};
 use crate::time::Time;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
 
-/// What a node gives: enough for all pods of a simulation on a few nodes.
+/// CPUs of a node. Its capacity lets a few nodes hold all pods of a simulation.
 const CPUS: u32 = 4;
 const MEMORY_BYTES: u64 = 8 << 30;
 const DISK_BYTES: u64 = 100 << 30;
 const PODS: u32 = 110;
-/// Within what time an agent that ends in order says that it will be back. Some take longer.
+/// The restart grace that an agent announces when it shuts down gracefully. Some restarts exceed it.
 const GRACE: Duration = Duration::from_secs(8);
-/// How long an agent that ends waits for the servers to take its word.
+/// How long a stopping agent waits for the response to its shutdown notice.
 const FAREWELL_MAX: Duration = Duration::from_secs(3);
-/// What a process exits with whose machine lost its power.
+/// Exit code of a container that was killed, for example by a power failure.
 pub(super) const KILLED: i64 = 137;
 
 impl Agent {
-    /// A machine that is on, with an engine and no agent.
+    /// Creates a powered-on machine with a container runtime and no running agent.
     pub(crate) fn new(index: usize) -> Self {
         let name = name(index);
         let clock = Arc::new(AtomicI64::new(Time::default().wall(0).0));
@@ -82,7 +82,7 @@ impl Agent {
         }
     }
 
-    /// Starts the agent, and the machine if it is off.
+    /// Starts the agent, and boots the machine if it is off.
     pub(crate) fn start(&mut self, context: &mut Context) {
         if self.is_ending() {
             self.crash(context);
@@ -125,7 +125,7 @@ impl Agent {
         }
     }
 
-    /// Ends the agent in order: its last word is when it will be back.
+    /// Shuts the agent down gracefully, after sending a shutdown notice with its restart grace.
     pub(crate) fn end(&mut self, context: &mut Context) {
         if let Some(mut turn) = self.turn() {
             let patch = json!({"metadata": {"annotations": {BACK_WITHIN: format!("{GRACE:?}")}}});
@@ -144,7 +144,7 @@ impl Agent {
         self.brain.as_ref().is_some_and(|brain| brain.is_ending)
     }
 
-    /// Kills the agent; what runs goes on.
+    /// Kills the agent. Its containers keep running.
     pub(crate) fn crash(&mut self, context: &mut Context) {
         if self.brain.take().is_some() {
             self.life += 1;
@@ -152,7 +152,7 @@ impl Agent {
         }
     }
 
-    /// Cuts the machine's power: nothing runs any more.
+    /// Cuts the machine's power, which kills the agent and all containers.
     pub(crate) fn power_off(&mut self, context: &mut Context) {
         self.crash(context);
         self.is_on = false;
@@ -165,12 +165,12 @@ impl Agent {
                 self.runtime.kill_sandbox(&sandbox.id);
             }
         }
-        context.say(format_args!("{} lost its power", self.name));
+        context.say(format_args!("{} lost power", self.name));
     }
 }
 
 impl Turn<'_> {
-    /// Takes the answer to the farewell, and ends.
+    /// Handles the response to the shutdown notice, then exits.
     pub(super) fn leave(&mut self, context: &mut Context, is_taken: bool) {
         if is_taken {
             self.change_leases(context, |leases, now| leases.extend(GRACE, now));

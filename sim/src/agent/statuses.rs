@@ -1,4 +1,4 @@
-//! Statuses on their way to the servers: the newest of each pod, as the agent keeps them.
+//! The queue of pod statuses to send to the servers. As in the real agent, only the newest status of each pod is kept.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use skiff_node_agent::runtime::PodRef;
 
 use crate::time::Time;
 
-/// Patches under way at once.
+/// Maximum number of patches in flight.
 const PARALLEL: usize = 16;
-/// A status that was sent and does not show is sent again after this.
+/// A status that was sent but has not appeared in the watch is resent after this time.
 const ECHO: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ struct Entry {
 }
 
 impl Statuses {
-    /// Makes a pod's status known, unless the servers know it or are just being told.
+    /// Queues a pod's status, unless the servers already have it or it was sent recently.
     pub(super) fn tell(&mut self, now: Time, pod: &DesiredPod, status: PodStatus) {
         let known = pod.wire.status.as_ref() == Some(&status);
         let entry = self
@@ -53,12 +53,12 @@ impl Statuses {
         entry.waiting = if known || told { None } else { Some(status) };
     }
 
-    /// Forgets the pods that `keep` does not name.
+    /// Drops the entries of pods for which `keep` returns `false`.
     pub(super) fn retain(&mut self, keep: impl Fn(&str) -> bool) {
         self.0.retain(|uid, _| keep(uid));
     }
 
-    /// The next status to send; it counts as sent from now on.
+    /// Returns the next status patch to send, and marks it as in flight.
     pub(super) fn take(&mut self, now: Time) -> Option<(PodRef, Value)> {
         if self.0.values().filter(|one| one.under_way).count() >= PARALLEL {
             return None;
@@ -73,7 +73,7 @@ impl Statuses {
         Some((entry.pod.clone(), body))
     }
 
-    /// Notes that a status arrived, or is to be sent again later.
+    /// Records the result of a patch. A failed one is retried at `again_at`.
     pub(super) fn sent(&mut self, uid: &str, arrived: bool, again_at: Time) {
         let Some(entry) = self.0.get_mut(uid) else {
             return;

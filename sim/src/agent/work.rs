@@ -1,4 +1,4 @@
-//! Work on a pod, step by step: what the agent's own work does, with virtual time between the steps.
+//! Carries out a pod's actions one by one, like the real agent, with virtual time passing between them.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -24,11 +24,11 @@ use crate::event::Task;
 use crate::message::Call;
 use crate::workload::stack::{BATCH, BATCH_RUNS};
 
-/// Work under way.
+/// The remaining actions for one pod.
 pub(super) struct Flight {
     sight: Sight,
     pod: Option<Arc<DesiredPod>>,
-    /// The sandbox that containers go into.
+    /// The sandbox in which containers are created.
     sandbox: Option<SandboxId>,
     actions: VecDeque<Action>,
 }
@@ -45,11 +45,11 @@ impl Flight {
     }
 }
 
-/// Why a step was not done.
+/// Why an action failed.
 enum Stopped {
-    /// In a way that the plan must know of.
+    /// A failure that must be recorded for the next reconcile.
     Failed(FailureKind, String),
-    /// In a way that the next look will show.
+    /// A failure whose effect the next pass observes in the runtime.
     Runtime,
 }
 
@@ -60,7 +60,7 @@ impl From<RuntimeError> for Stopped {
 }
 
 impl Turn<'_> {
-    /// Begins work on a pod.
+    /// Schedules the next action for a pod.
     pub(super) fn set_off(&mut self, context: &mut Context, uid: &Arc<str>, flight: Flight) {
         let delay = flight.actions.front().map(|next| duration(context, next));
         self.brain.flights.insert(Arc::clone(uid), flight);
@@ -68,7 +68,7 @@ impl Turn<'_> {
         context.after(delay.unwrap_or_default(), event);
     }
 
-    /// Ends the step that was under way for a pod, and begins the next.
+    /// Completes a pod's current action and schedules the next one.
     pub(super) fn step(&mut self, context: &mut Context, uid: &Arc<str>) {
         let Some(mut flight) = self.brain.flights.remove(uid) else {
             return;
@@ -210,7 +210,7 @@ impl Turn<'_> {
     }
 }
 
-/// How long a step takes.
+/// The simulated duration of an action.
 fn duration(context: &mut Context, action: &Action) -> Duration {
     match action {
         Action::StartSandbox { .. } | Action::StartContainer { .. } => context.some_millis(50, 400),

@@ -1,14 +1,14 @@
-//! Writes that clients were told of, against what the servers applied.
+//! Checks the writes that were acknowledged to clients against the changes that servers applied.
 
 use super::{Judgement, Log};
 use crate::history::{Act, Operation, Outcome};
 use crate::workload::value_of;
 use skiff_api::Revision;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "no acknowledged write is lost or reordered";
 
-/// Looks each acknowledged write up in the log, and compares their order with that of time.
+/// Checks that each acknowledged write is in the log, and that their revisions respect real-time order.
 pub(super) fn check(log: &Log, history: &[Operation]) -> Judgement {
     let mut writes = Vec::new();
     for operation in history.iter().filter(|one| one.act != Act::Read) {
@@ -27,19 +27,22 @@ fn stands(log: &Log, operation: &Operation, revision: u64) -> Judgement {
     let Operation {
         key, act, client, ..
     } = operation;
-    let told = format!("client {client} was told that {act:?} of {key} made revision {revision}");
+    let told =
+        format!("{act:?} of {key} was acknowledged to client {client} with revision {revision}");
     let Some(change) = log.at(Revision(revision)) else {
         return Err(format!("{told}, but there is no such revision"));
     };
     let found = change.now.as_ref().map(value_of);
     if *change.key().name != **key || found != act.writes() {
         let name = &change.key().name;
-        return Err(format!("{told}, but that holds {found:?} of {name}"));
+        return Err(format!(
+            "{told}, but that revision sets {name} to {found:?}"
+        ));
     }
     Ok(())
 }
 
-/// Whatever was asked for after another write had been acknowledged has the later revision.
+/// A write that was sent after another was acknowledged must have a higher revision.
 fn in_order(mut writes: Vec<(crate::time::Time, crate::time::Time, u64)>) -> Judgement {
     writes.sort_unstable();
     let mut begun: Vec<_> = writes.clone();
@@ -52,7 +55,7 @@ fn in_order(mut writes: Vec<(crate::time::Time, crate::time::Time, u64)>) -> Jud
         }
         if revision <= latest {
             return Err(format!(
-                "revision {revision} was asked for when {latest} had been acknowledged"
+                "a write got revision {revision} although it was sent after revision {latest} was acknowledged"
             ));
         }
     }

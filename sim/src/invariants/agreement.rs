@@ -1,4 +1,4 @@
-//! The servers' states against each other, by a hash that grows with each change.
+//! Compares the servers' states using a hash that is updated with each change.
 
 use std::collections::BTreeMap;
 
@@ -8,18 +8,17 @@ use skiff_engine::{Change, State};
 use super::Judgement;
 use crate::trace;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "all servers have the same state at the same index of the log";
 
-/// The hashes of states. That of a state is the sum of its objects', so that a change of one object
-/// changes it in no time.
+/// State hashes. A state's hash is the sum of its objects' hashes, so one change updates it in constant time.
 #[derive(Debug)]
 pub(super) struct Agreement {
-    /// Of the state as of each revision, and who had it first.
+    /// The state hash at each revision, and the server that reached it first.
     states: BTreeMap<Revision, (u64, usize)>,
-    /// The revision at each index, and who was there first.
+    /// The revision at each log index, and the server that reached it first.
     indexes: BTreeMap<u64, (Revision, usize)>,
-    /// Of each server's state now.
+    /// The current state hash of each server.
     now: Vec<u64>,
 }
 
@@ -44,7 +43,7 @@ impl Agreement {
         self.agrees(server, change.revision, now)
     }
 
-    /// Checks a whole state, and goes on from it.
+    /// Checks a state loaded from a checkpoint or snapshot, and continues from its hash.
     pub(super) fn recovered(&mut self, server: usize, state: &State) -> Judgement {
         let whole = state
             .objects()
@@ -61,7 +60,7 @@ impl Agreement {
             return Ok(());
         }
         Err(format!(
-            "at index {index} s{} stands at revision {revision}, s{} stood at {known}",
+            "at index {index} s{} has revision {revision}, but s{} had {known}",
             server + 1,
             first + 1
         ))
@@ -76,7 +75,7 @@ impl Agreement {
             return Ok(());
         }
         Err(format!(
-            "at revision {revision} the state of s{} is not the one that s{} had",
+            "at revision {revision} the state of s{} differs from that of s{}",
             server + 1,
             first + 1
         ))

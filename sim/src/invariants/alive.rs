@@ -1,11 +1,11 @@
-//! Servers that give up.
+//! Checks that no server stops on its own.
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a server does not stop by itself";
 
-/// A server said that it cannot go on, though nobody had broken its disk.
+/// Reports a server that stopped with a fatal error although its disk was not corrupted.
 pub(super) fn died(server: usize, why: &str) -> Judgement {
     Err(format!("s{} stopped: {why}", server + 1))
 }

@@ -1,4 +1,4 @@
-//! The pods that are left under the budget after each eviction and preemption.
+//! Checks that evictions and preemptions respect the PodDisruptionBudget.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,11 @@ use super::Judgement;
 use super::objects::{Deletion, Objects, is_healthy, is_of};
 use crate::workload::stack::{BULK, BULK_MIN};
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a budget is never broken by a wish";
 
-/// The pods that have failed or were scaled away since the budget's last write. An eviction that was on
-/// its way could not know of them.
+/// Pods that failed or were scaled down since the budget was last written. They still count as healthy, because an
+/// eviction in flight could not know about them.
 #[derive(Debug, Default)]
 pub(super) struct Budget(BTreeSet<Key>);
 
@@ -39,7 +39,7 @@ impl Budget {
         let left: BTreeSet<&Key> = healthy.map(|pod| pod.key()).chain(&self.0).collect();
         if left.len() < BULK_MIN as usize {
             return Err(format!(
-                "{key} was evicted; {BULK_MIN} must stay, and there are {left:?}"
+                "{key} was evicted, but {BULK_MIN} pods must remain and only {left:?} do"
             ));
         }
         Ok(())

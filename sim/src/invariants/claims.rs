@@ -1,4 +1,4 @@
-//! Which claim and which volume have ever named each other.
+//! Checks that a claim and a volume are only ever bound to one partner.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use skiff_engine::Change;
 use super::Judgement;
 use super::objects::Objects;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a claim is never bound twice, and neither is a volume";
 
-/// The uid of each one's partner, by its own uid.
+/// Maps the UID of each bound claim or volume to the UID of its partner.
 #[derive(Debug, Default)]
 pub(super) struct Claims(BTreeMap<String, String>);
 
@@ -40,7 +40,7 @@ impl Claims {
                 .filter(|first| first != other)
             {
                 return Err(format!(
-                    "{}: {one} was bound to {first}, and is to {other}",
+                    "{}: {one} was bound to {first} and is now bound to {other}",
                     object.key()
                 ));
             }

@@ -1,4 +1,4 @@
-//! The database's containers on all nodes at one instant.
+//! Checks that a fenced database pod is never running on two nodes at once.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::Judgement;
 use super::healed::NodeSeen;
 use crate::workload::stack::DATABASE;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a fenced pod never runs in two places";
 
 pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {

@@ -1,5 +1,5 @@
-//! What is desired against what is, once the faults have stopped: from the users' objects down to
-//! the containers, without asking anybody in between.
+//! Checks that the cluster converges after the faults have ended. It compares the users' objects directly with the
+//! running containers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,38 +11,38 @@ use skiff_node_agent::sight::{Sights, is_running};
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str =
     "within 45 s after the last fault the cluster is what is desired, and nothing else";
 
-/// How long healing may take.
+/// How long the cluster may take to heal.
 pub const WITHIN: Duration = Duration::from_secs(45);
 
-/// A server as seen from outside.
+/// A snapshot of a server, taken by the simulator.
 #[derive(Debug)]
 pub struct ServerSeen {
-    /// Whether it believes to lead.
+    /// Whether the server considers itself the leader.
     pub leads: bool,
-    /// How far it has applied the log.
+    /// Index of the last applied log entry.
     pub applied: u64,
-    /// How long its log is.
+    /// Index of the last log entry.
     pub last_index: u64,
-    /// Its state.
+    /// The server's state.
     pub state: State,
 }
 
-/// A node as seen from outside.
+/// A snapshot of a node, taken by the simulator.
 #[derive(Debug)]
 pub struct NodeSeen {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Whether its machine is on.
+    /// Whether the node's machine is powered on.
     pub is_on: bool,
-    /// What exists there.
+    /// The sandboxes and containers on the node, by pod.
     pub sights: Sights,
 }
 
-/// Says what is not as it should be.
+/// Checks that the cluster has converged, and describes the first difference if not.
 pub(crate) fn check(servers: &[Option<ServerSeen>], nodes: &[NodeSeen]) -> Judgement {
     let state = servers_agree(servers)?;
     let live: BTreeSet<&str> = nodes
@@ -92,11 +92,11 @@ fn servers_agree(servers: &[Option<ServerSeen>]) -> Result<&State, String> {
         .collect();
     match (ends.len(), all.first()) {
         (1, Some(first)) => Ok(&first.state),
-        _ => Err(format!("the servers stand at different indexes: {ends:?}")),
+        _ => Err(format!("the servers are at different indexes: {ends:?}")),
     }
 }
 
-/// Whether all Jobs have ended.
+/// Checks that all Jobs have finished.
 fn jobs(state: &State) -> Judgement {
     let has_ended = |job: &Value| {
         ["Complete", "Failed"]
@@ -107,12 +107,12 @@ fn jobs(state: &State) -> Judgement {
         .list(Kind::Job, None)
         .find(|job| !has_ended(&job.to_value()))
     {
-        Some(job) => Err(format!("{} has not ended", job.key())),
+        Some(job) => Err(format!("{} has not finished", job.key())),
         None => Ok(()),
     }
 }
 
-/// The Deployments and StatefulSets, and how many pods each should have; all must say that they have them.
+/// Returns the desired replicas of each Deployment and StatefulSet, after checking that its status reports them.
 fn workloads(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
     let mut wanted = BTreeMap::new();
     for workload in state
@@ -138,7 +138,7 @@ fn workloads(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
             }
         }
         if number("/status/observedGeneration") != number("/metadata/generation") {
-            return Err(format!("{} was not looked at yet", workload.key()));
+            return Err(format!("{} has a stale observedGeneration", workload.key()));
         }
         if replicas > 0 {
             wanted.insert(workload.meta().uid.clone(), replicas);
@@ -147,7 +147,7 @@ fn workloads(state: &State) -> Result<BTreeMap<Uid, u64>, String> {
     Ok(wanted)
 }
 
-/// All pods in a few words each.
+/// Describes all pods, one line each.
 fn pods(state: &State) -> String {
     let words = state.list(Kind::Pod, None).map(|pod| {
         let view = pod.pod().cloned().unwrap_or_default();
@@ -168,13 +168,13 @@ fn pods(state: &State) -> String {
     words.collect()
 }
 
-/// The node on which a pod is at rest; none for one that waits for a dead node to come back, whether
-/// it has been deleted yet or is only replaced.
+/// The node on which a pod is running and ready. `None` for a deleted or replaced pod that is waiting for its dead node
+/// to return.
 fn settled<'a>(pod: &'a Object, live: &BTreeSet<&str>) -> Result<Option<&'a str>, String> {
     let key = pod.key();
-    let view = pod.pod().ok_or_else(|| format!("{key} is no pod"))?;
+    let view = pod.pod().ok_or_else(|| format!("{key} is not a pod"))?;
     let node = view.node.as_deref();
-    let node = node.ok_or_else(|| format!("{key} is bound to no node"))?;
+    let node = node.ok_or_else(|| format!("{key} is not bound to a node"))?;
     let leaving = pod.meta().deletion.is_some();
     if !live.contains(node) {
         return if leaving || view.lost {
@@ -192,9 +192,9 @@ fn settled<'a>(pod: &'a Object, live: &BTreeSet<&str>) -> Result<Option<&'a str>
     Ok(Some(node))
 }
 
-/// The Deployment or StatefulSet that a pod is for.
+/// The UID of the Deployment or StatefulSet that owns a pod.
 fn workload_of(state: &State, pod: &Object) -> Result<Uid, String> {
-    let nobody = || format!("{} belongs to nobody", pod.key());
+    let nobody = || format!("{} has no owning workload", pod.key());
     let owner = pod.meta().controller().ok_or_else(nobody)?;
     if owner.served_kind() == Some(Kind::StatefulSet) {
         return Ok(owner.uid.clone());
@@ -206,7 +206,7 @@ fn workload_of(state: &State, pod: &Object) -> Result<Uid, String> {
     Ok(above.uid.clone())
 }
 
-/// Whether exactly the pods run that are bound to a node.
+/// Checks that a node runs exactly the pods that are bound to it.
 fn runs_exactly(node: &NodeSeen, bound: Option<&BTreeSet<&str>>) -> Judgement {
     let none = BTreeSet::new();
     let bound = bound.unwrap_or(&none);

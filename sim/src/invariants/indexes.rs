@@ -1,4 +1,4 @@
-//! What the pods of each Job have done, against what the Job says and starts.
+//! Checks each indexed Job's status and new pods against the pods that have succeeded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +7,18 @@ use skiff_engine::Change;
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a Job's index completes once";
 
-/// By the uid of the Job.
+/// The progress of each Job, by UID.
 #[derive(Debug, Default)]
 pub(super) struct Indexes(BTreeMap<Uid, Job>);
 
 #[derive(Debug, Default)]
 struct Job {
-    /// The indexes of which a pod has succeeded.
+    /// The indexes for which a pod has succeeded.
     earned: BTreeSet<u32>,
-    /// The indexes that the Job has counted.
+    /// The indexes that the Job's status lists as completed.
     completed: BTreeSet<u32>,
 }
 
@@ -45,7 +45,7 @@ impl Indexes {
         let job = self.0.entry(owner.uid.clone()).or_default();
         if change.was.is_none() && job.completed.contains(&index) {
             return Err(format!(
-                "{} was made for an index that has completed",
+                "{} was created for an index that had already completed",
                 object.key()
             ));
         }
@@ -76,7 +76,7 @@ impl Job {
             || completed.len().try_into() != Ok(succeeded)
         {
             return Err(format!(
-                "{} counts {succeeded}, {listed:?}, after {self:?}",
+                "{} reports {succeeded} succeeded and the indexes {listed:?}, which contradicts {self:?}",
                 job.key()
             ));
         }

@@ -1,10 +1,10 @@
-//! Who believed to lead in which term.
+//! Checks that no two servers consider themselves the leader in the same term.
 
 use std::collections::BTreeMap;
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "there is one leader per term";
 
 /// The leader of each term.
@@ -18,7 +18,7 @@ impl Leaders {
             return Ok(());
         }
         Err(format!(
-            "s{} leads in term {term}, and so did s{}",
+            "s{} is the leader in term {term}, but so was s{}",
             server + 1,
             known + 1
         ))

@@ -1,4 +1,4 @@
-//! What clients were told, against a single register per key.
+//! Checks the client history against a model of one register per key.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,10 @@ use super::Judgement;
 use crate::history::Operation;
 use crate::linear::{self, Verdict};
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "what clients read and write is linearizable";
 
-/// Judges every key by itself: linearizability is local.
+/// Checks each key separately, which is sufficient because linearizability is a local property.
 pub(super) fn check(history: &[Operation]) -> Judgement {
     let mut keys: BTreeMap<&str, Vec<Operation>> = BTreeMap::new();
     for operation in history {
@@ -20,7 +20,7 @@ pub(super) fn check(history: &[Operation]) -> Judgement {
         match linear::check(&operations) {
             Verdict::Linearizable => {}
             Verdict::Undecided => {
-                return Err(format!("the history of {key} is too tangled to be judged"));
+                return Err(format!("the history of {key} is too complex to check"));
             }
             Verdict::Broken { stuck } => return Err(story(key, &operations, stuck)),
         }
@@ -28,10 +28,12 @@ pub(super) fn check(history: &[Operation]) -> Judgement {
     Ok(())
 }
 
-/// The operations around the one that fits nowhere.
+/// Formats the operations around the one that cannot be linearized.
 fn story(key: &str, operations: &[Operation], stuck: usize) -> String {
     const AROUND: usize = 8;
-    let mut text = format!("the history of {key} has no order; this fits nowhere (>):");
+    let mut text = format!(
+        "the history of {key} is not linearizable; the operation marked > fits no valid order:"
+    );
     let first = stuck.saturating_sub(AROUND);
     let shown = operations.iter().enumerate().skip(first).take(2 * AROUND);
     for (index, one) in shown {

@@ -1,11 +1,12 @@
-//! The objects as of the latest change. Unlike a server's state, it also stands between the changes of one command.
+//! The objects as of the latest change. Unlike a server's state, this is also observable between the changes of one
+//! command.
 
 use std::collections::BTreeMap;
 
 use skiff_api::{Key, Kind, Object, json};
 use skiff_engine::Change;
 
-/// Every object, by its key.
+/// All objects, by key.
 #[derive(Debug, Default)]
 pub struct Objects(BTreeMap<Key, Object>);
 
@@ -35,16 +36,16 @@ pub(super) fn is_of(pod: &Object, app: &str) -> bool {
     pod.kind() == Kind::Pod && pod.meta().labels.get("app") == Some(app)
 }
 
-/// Whether a pod is ready and not deleted.
+/// Whether a pod is ready and not being deleted.
 pub(super) fn is_healthy(pod: &Object) -> bool {
     pod.meta().deletion.is_none() && pod.pod().is_some_and(|view| view.ready)
 }
 
-/// A pod's deletion, as the change that begins it.
+/// The start of a pod's deletion.
 pub(super) struct Deletion<'a> {
-    /// The pod before.
+    /// The pod before the change.
     pub(super) pod: &'a Object,
-    /// Reason and message of its condition `DisruptionTarget`; empty if its controller has deleted it.
+    /// Reason of the pod's `DisruptionTarget` condition; empty if its controller deleted it.
     pub(super) reason: String,
     pub(super) message: String,
 }
@@ -71,7 +72,7 @@ impl<'a> Deletion<'a> {
         self.reason == "PreemptionByScheduler"
     }
 
-    /// Whether somebody wanted the pod's place.
+    /// Whether this is a voluntary disruption: a preemption or an API eviction.
     pub(super) fn is_voluntary(&self) -> bool {
         self.is_preemption() || self.reason == "EvictionByEvictionAPI"
     }

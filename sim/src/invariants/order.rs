@@ -1,4 +1,5 @@
-//! The database's other pods, whenever its StatefulSet makes or deletes one.
+//! Checks that the database's StatefulSet creates pods in ascending order, and updates and deletes them in descending
+//! order.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +10,11 @@ use super::Judgement;
 use super::objects::{Deletion, Objects, is_healthy, is_of};
 use crate::workload::stack::DATABASE;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a StatefulSet's pods come upwards, and change and go downwards";
 
-/// The ordinals that were ready at some time since the set's last status. Its next pass may have seen that.
+/// The ordinals that were ready at any time since the StatefulSet's last status update. Its next pass may have seen
+/// them ready.
 #[derive(Debug, Default)]
 pub(super) struct Order(BTreeSet<u32>);
 
@@ -35,7 +37,7 @@ impl Order {
         if change.was.is_none()
             && let Some(lower) = (0..own).find(|lower| !self.0.contains(lower))
         {
-            return Err(format!("{key} was made before pod {lower} was ready"));
+            return Err(format!("{key} was created before pod {lower} was ready"));
         }
         let revision = |pod: &Object| {
             pod.meta()

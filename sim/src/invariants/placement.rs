@@ -1,4 +1,4 @@
-//! Where each pod was bound and where its containers ran.
+//! Checks that a pod's node binding never changes and that its containers run only on that node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use skiff_engine::Change;
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a pod is bound to one node only, ever, and runs on no other";
 
-/// The node of each pod, by its uid.
+/// The node that each pod was bound to and ran on, by pod UID.
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     bound: BTreeMap<String, Arc<str>>,
@@ -36,7 +36,7 @@ impl Placement {
                 let now = now.as_deref().unwrap_or("no node");
                 let revision = change.revision;
                 return Err(format!(
-                    "{key} {uid} was bound to {was}, at revision {revision} to {now}"
+                    "{key} {uid} was bound to {was}, but at revision {revision} it is bound to {now}"
                 ));
             }
         }
@@ -49,12 +49,12 @@ impl Placement {
             .entry(uid.to_owned())
             .or_insert_with(|| node.to_owned());
         if *was != node {
-            return Err(format!("pod {uid} ran on {was} and runs on {node}"));
+            return Err(format!("pod {uid} ran on {was} and now runs on {node}"));
         }
         match self.bound.get(uid) {
             Some(bound) if **bound == *node => Ok(()),
             bound => Err(format!(
-                "pod {uid} runs on {node} and is bound to {}",
+                "pod {uid} runs on {node} but is bound to {}",
                 bound.map_or("no node", |bound| bound)
             )),
         }

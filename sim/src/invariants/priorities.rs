@@ -1,4 +1,4 @@
-//! The class of each victim, against that of the pod that takes its place.
+//! Checks that a preempted pod has a lower priority than the pod that preempts it.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use skiff_engine::Change;
 use super::Judgement;
 use super::objects::{Deletion, Objects};
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "preemption never takes an equal or higher priority";
 
 pub(super) fn check(objects: &Objects, change: &Change) -> Judgement {
@@ -19,7 +19,7 @@ pub(super) fn check(objects: &Objects, change: &Change) -> Judgement {
     let by = objects
         .pods()
         .find(|pod| words.contains(pod.meta().uid.as_str()));
-    // There is one class, and it is above the pods without any.
+    // The workload has only one PriorityClass, which ranks above pods without a class.
     let has_class =
         |pod: &Object| !json::text(&pod.to_value(), "/spec/priorityClassName").is_empty();
     if by.is_some_and(has_class) && !has_class(deletion.pod) {

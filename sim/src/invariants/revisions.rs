@@ -1,14 +1,14 @@
-//! The revisions that each server counts.
+//! Checks that each server applies revisions consecutively.
 
 use skiff_api::Revision;
 use skiff_engine::Change;
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "the resourceVersion grows by one with each change, and never shrinks";
 
-/// Where each server stands.
+/// The last revision that each server applied.
 #[derive(Debug)]
 pub(super) struct Revisions(Vec<Revision>);
 
@@ -32,7 +32,7 @@ impl Revisions {
         }
         if shown.is_some_and(|shown| shown != change.revision) {
             return Err(format!(
-                "s{} shows {shown:?} for the object of revision {}",
+                "s{} stored resourceVersion {shown:?} in the object changed at revision {}",
                 server + 1,
                 change.revision
             ));
@@ -43,7 +43,7 @@ impl Revisions {
     pub(super) fn stands(&self, server: usize, at: Revision) -> Judgement {
         match self.0.get(server) {
             Some(last) if *last != at => Err(format!(
-                "s{} applied revision {last} and its state says {at}",
+                "s{} applied revision {last}, but its state is at {at}",
                 server + 1
             )),
             Some(_) | None => Ok(()),

@@ -1,4 +1,4 @@
-//! The times for which Jobs were made.
+//! Checks that a CronJob creates at most one Job per scheduled time.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use skiff_engine::Change;
 
 use super::Judgement;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a CronJob never runs twice for one time";
 
-/// The times of the one CronJob.
+/// The scheduled times that already have a Job. The workload has only one CronJob.
 #[derive(Debug, Default)]
 pub(super) struct Schedule(BTreeSet<String>);
 

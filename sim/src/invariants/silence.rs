@@ -1,4 +1,4 @@
-//! Why pods are stopped whose nodes were silent for a while.
+//! Checks that pods are not stopped because of a node outage that they tolerate.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::Judgement;
 use super::objects::Deletion;
 use crate::time::Time;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "no container is stopped because of a silence that ended in time";
 
-/// From a leader's decision until it is seen in force: through a slow disk, perhaps.
+/// Maximum delay between a leader's decision and its commit, allowing for a slow disk.
 const ON_ITS_WAY: Duration = Duration::from_secs(5);
 
-/// What the servers together heard of the nodes.
+/// The heartbeats that any server received from each node.
 #[derive(Debug, Default)]
 pub(super) struct Silence {
     nodes: BTreeMap<String, Heard>,
@@ -26,12 +26,12 @@ pub(super) struct Silence {
 #[derive(Clone, Copy, Debug, Default)]
 struct Heard {
     last: Time,
-    /// The latest long silence before that: when it ended, and how long it was.
+    /// The end and length of the latest long gap between heartbeats.
     before: Option<(Time, Duration)>,
 }
 
 impl Heard {
-    /// The longest silence that somebody may act upon now.
+    /// The longest heartbeat gap that a decision committed now may be based on.
     fn silence(&self, now: Time) -> Duration {
         let ended = self.before.filter(|(end, _)| now.since(*end) < ON_ITS_WAY);
         let ended = ended.map_or(Duration::ZERO, |(_, length)| length);
@@ -40,7 +40,7 @@ impl Heard {
 }
 
 impl Silence {
-    /// A server heard a node.
+    /// Records a heartbeat that a server received.
     pub(super) fn heard(&mut self, node: &str, now: Time) {
         let heard = self.nodes.entry(node.to_owned()).or_default();
         let length = now.since(heard.last);
@@ -50,7 +50,7 @@ impl Silence {
         heard.last = now;
     }
 
-    /// Something changed; `state` is the one after the whole command.
+    /// Checks a change. `state` is the state after the whole command.
     pub(super) fn changed(&self, state: &State, change: &Change, now: Time) -> Judgement {
         match Deletion::of(change) {
             Some(one) if one.reason == "DeletionByTaintManager" => {
@@ -69,14 +69,14 @@ impl Silence {
         match view.stays_unheard {
             Some(tolerated) if silence >= tolerated => Ok(()),
             tolerated => Err(format!(
-                "{} tolerates {tolerated:?}; it was evicted after {node} was silent for {silence:?}",
+                "{} tolerates {tolerated:?}, but was evicted after {node} was unreachable for only {silence:?}",
                 pod.key()
             )),
         }
     }
 }
 
-/// A pod that is back and well must not go while another one stays that was made in its place.
+/// A ready pod whose node has returned must not be deleted while its replacement pod is kept.
 fn judge_choice(state: &State, pod: &Object) -> Judgement {
     let key = pod.key();
     if !pod.pod().is_some_and(|view| view.ready) {
@@ -90,7 +90,7 @@ fn judge_choice(state: &State, pod: &Object) -> Judgement {
     let Some(set) = set.filter(lives) else {
         return Ok(());
     };
-    // One that is lost itself does not count: nothing is stopped in its favour.
+    // Lost pods do not count, because no pod is stopped in favour of them.
     let counts = |other: &&Object| {
         let view = other.pod();
         let runs = view.is_some_and(|view| !view.lost && !view.phase.is_terminal());
@@ -101,7 +101,7 @@ fn judge_choice(state: &State, pod: &Object) -> Judgement {
     let replicas = value.pointer("/spec/replicas").and_then(Value::as_u64);
     let wanted = replicas.unwrap_or(1);
     if u64::try_from(left).is_ok_and(|left| left > wanted) {
-        // Others were to go at the same time, and have changed meanwhile: they go next.
+        // There is still a surplus: other pods were to be deleted too but changed meanwhile, and are deleted next.
         return Ok(());
     }
     let stands_in = |other: &&Object| {
@@ -110,7 +110,10 @@ fn judge_choice(state: &State, pod: &Object) -> Judgement {
         counts(other) && original.is_some_and(|name| *name == *key.name)
     };
     match state.owned_by(&owner.uid).find(stands_in) {
-        Some(other) => Err(format!("{key} was stopped in favour of {}", other.key())),
+        Some(other) => Err(format!(
+            "{key} was stopped in favour of its replacement {}",
+            other.key()
+        )),
         None => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! The containers of a one-replica Deployment with a ReadWriteOnce claim, on all nodes at one instant.
+//! Checks that a one-replica Deployment with a ReadWriteOnce claim never has two containers running at once.
 
 use skiff_node_agent::sight::is_running;
 
@@ -6,7 +6,7 @@ use super::Judgement;
 use super::healed::NodeSeen;
 use crate::workload::stack::LEDGER;
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a one-replica Deployment never has two writers on its claim";
 
 pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {
@@ -19,7 +19,10 @@ pub(super) fn check(nodes: &[NodeSeen]) -> Judgement {
         }
     }
     if writers.len() > 1 {
-        return Err(format!("{} run at once", writers.join(" and ")));
+        return Err(format!(
+            "{} are running at the same time",
+            writers.join(" and ")
+        ));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What readers of watches were shown, against the log.
+//! Checks what watches deliver against the log of applied changes.
 
 use skiff_api::{Object, Revision};
 use skiff_engine::Change;
@@ -6,34 +6,34 @@ use skiff_store::watch::Interest;
 
 use super::{Judgement, Log};
 
-/// The sentence.
+/// The invariant's name, as printed on a violation.
 pub const SENTENCE: &str = "a watch shows every change once, in order";
 
-/// What a reader was shown.
+/// One delivery to the reader of a watch.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen<'a> {
-    /// Who reads, for people.
+    /// The reader's name, for error messages.
     pub reader: &'a str,
-    /// What is watched.
+    /// The watch's filter.
     pub interest: &'a Interest,
-    /// Up to where it had seen everything.
+    /// The revision up to which the reader had seen everything.
     pub last: Revision,
-    /// What it is shown now.
+    /// The item that is delivered now.
     pub shown: Shown<'a>,
 }
 
-/// What a watch shows.
+/// An item delivered to a reader.
 #[derive(Clone, Copy, Debug)]
 pub enum Shown<'a> {
     /// The next change.
     Change(&'a Change),
-    /// That there was nothing up to here.
+    /// A bookmark: there were no matching changes up to this revision.
     Bookmark(Revision),
-    /// A new list, as of this revision.
+    /// A new list at this revision.
     List(Revision),
 }
 
-/// Judges the next thing that a reader is shown.
+/// Checks that a delivery is in order, matches the log, and skips no matching change.
 pub(super) fn check(log: &Log, seen: &Seen<'_>) -> Judgement {
     let Seen {
         reader,
@@ -44,10 +44,14 @@ pub(super) fn check(log: &Log, seen: &Seen<'_>) -> Judgement {
     let up_to = match shown {
         Shown::Change(change) if change.revision <= last => {
             let revision = change.revision;
-            return Err(format!("{reader} was shown {revision} behind {last}"));
+            return Err(format!(
+                "{reader} received revision {revision} after {last}"
+            ));
         }
         Shown::List(revision) if revision < last => {
-            return Err(format!("{reader} got a list of {revision} behind {last}"));
+            return Err(format!(
+                "{reader} received a list at revision {revision} after {last}"
+            ));
         }
         Shown::List(_) => return Ok(()),
         Shown::Change(change) => Revision(change.revision.0 - 1),
@@ -62,7 +66,7 @@ pub(super) fn check(log: &Log, seen: &Seen<'_>) -> Judgement {
     match missed.next() {
         None => Ok(()),
         Some(change) => Err(format!(
-            "{reader}, watching {interest:?}, was not shown {} of {} between {last} and {up_to}",
+            "{reader}, watching {interest:?}, missed revision {} of {} between {last} and {up_to}",
             change.revision,
             change.key()
         )),
@@ -73,13 +77,13 @@ fn same(log: &Log, reader: &str, change: &Change) -> Judgement {
     match log.at(change.revision) {
         Some(known) if known.key() == change.key() && known.now == change.now => Ok(()),
         Some(_) | None => Err(format!(
-            "{reader} was shown a change {} that nobody made",
+            "{reader} received a change at revision {} that no server applied",
             change.revision
         )),
     }
 }
 
-/// Whether somebody who watches this wants to see a change.
+/// Whether a change matches a watch's filter.
 fn concerns(interest: &Interest, change: &Change) -> bool {
     let key = change.key();
     match interest {

@@ -1,5 +1,5 @@
-//! From a write as a client asks for it to the one that is proposed: what the handlers of the HTTP
-//! API do, without HTTP. The deciding itself is the engine's.
+//! Turns a client's write request into the write to propose, like the HTTP handlers but without HTTP. The decisions
+//! themselves are made by the engine.
 
 use serde_json::{Value, json};
 use skiff_api::{Kind, Object, Reason, Status};
@@ -10,18 +10,18 @@ use skiff_engine::{State, Write, budget};
 
 use crate::message::Call;
 
-/// What a request comes to.
+/// The result of admitting a write request.
 pub(super) enum Decision {
-    /// There is nothing to write; this is the answer.
+    /// Nothing changes; respond with this object.
     Nothing(Object),
-    /// This is to be proposed. If its guard fails, the request is decided again.
+    /// Propose this write. If its guard fails, the request is decided again.
     Write(Write),
 }
 
-/// Decides a write on a state.
+/// Decides a write request against a state.
 ///
 /// # Errors
-/// What the API would answer.
+/// The `Status` that the API would return.
 pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<Decision, Status> {
     let now = stamp.at;
     let request = admit::Request {
@@ -39,7 +39,7 @@ pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<
         }
         Call::Patch { key, patch, status } => {
             let old = find(state, key)?;
-            // As agents do: others write conditions of pods, too.
+            // Real agents use a strategic merge patch for pod status, because others also write pod conditions.
             let dialect = if *status && key.kind == Kind::Pod {
                 Dialect::Strategic
             } else {
@@ -70,7 +70,7 @@ pub(super) fn decide(call: &Call, state: &State, stamp: admit::Stamp) -> Result<
         }
         Call::Get(_) | Call::List(_) | Call::Watch(..) => Err(Status::failure(
             Reason::BadRequest,
-            "it writes nothing".to_owned(),
+            "not a write request".to_owned(),
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Requests under way at a server: answered, passed on to the leader, or waiting for the store.
+//! A server's requests in progress: they are served locally, forwarded to the leader, or wait for the store.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +16,18 @@ use crate::message::{Answer, Call, Message, Peer, Refusal, Request};
 use crate::mutation::Mutation;
 use crate::time::Time;
 
-/// How often a write is decided again when somebody else wrote in between: as the API does.
+/// Maximum attempts at a write that conflicts with another, as in the real API.
 const TRIES: u32 = 16;
-/// A write under way longer than this is forgotten: whoever asked has given up.
+/// A forwarded request is forgotten after this time, because its client has timed out by then.
 const FORGOTTEN_SECONDS: u64 = 60;
 
-/// The requests of one server.
+/// The pending requests of one server.
 #[derive(Debug, Default)]
 pub(super) struct Desk {
     writes: BTreeMap<u64, Writing>,
     refusals: BTreeMap<u64, Refusing>,
     reads: BTreeMap<u64, Reading>,
-    /// Whom to tell what the leader answers.
+    /// The client and start time of each forwarded request, for relaying the leader's response.
     passed_on: BTreeMap<u64, (Peer, Time)>,
 }
 
@@ -39,7 +39,7 @@ struct Writing {
     tries: u32,
 }
 
-/// A write that came to nothing on the state seen here, said once it is sure that this server led.
+/// A write that was rejected based on the local state. The rejection is sent only after leadership is confirmed.
 #[derive(Debug)]
 struct Refusing {
     from: Peer,
@@ -53,20 +53,20 @@ struct Reading {
     from: Peer,
     call: Call,
     ticket: Ticket<u64>,
-    /// What must be applied, once that is known.
+    /// The read index that must be applied first, once it is known.
     index: Option<u64>,
 }
 
-/// The server that a desk stands in.
+/// The parts of a server that request handling needs.
 pub(super) struct Place<'a> {
     pub(super) index: usize,
     pub(super) member: &'a Member,
-    /// What its clock shows.
+    /// The server's wall clock.
     pub(super) wall: skiff_api::Millis,
 }
 
 impl Desk {
-    /// Takes a request that is no watch.
+    /// Handles any request other than a watch.
     pub(super) fn take(
         &mut self,
         context: &mut Context,
@@ -121,7 +121,7 @@ impl Desk {
         );
     }
 
-    /// Hands on what the leader answered.
+    /// Relays the leader's response to the client.
     pub(super) fn hand_on(
         &mut self,
         context: &mut Context,
@@ -134,7 +134,7 @@ impl Desk {
         }
     }
 
-    /// The requests that wait for an answer, and who waits.
+    /// The client and id of each pending request.
     pub(super) fn waiting(&self) -> Vec<(Peer, u64)> {
         let writes = self.writes.iter().map(|(id, one)| (one.from, *id));
         let refusals = self.refusals.iter().map(|(id, one)| (one.from, *id));
@@ -202,7 +202,7 @@ impl Desk {
         }
     }
 
-    /// Answers whatever can be answered by now; whether there was anything.
+    /// Responds to all requests that are ready. Returns whether any write or read was.
     pub(super) fn poll(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
         let written = self.poll_writes(context, place);
         let read = self.poll_reads(context, place);
@@ -304,7 +304,7 @@ fn answer(object: Object) -> Answer {
     }
 }
 
-/// What a write will be answered with if nothing comes between.
+/// Predicts the response to a write, assuming that no other write comes first.
 fn guess(write: &skiff_engine::Write, state: &State) -> Option<Answer> {
     let mut after = state.clone();
     let command = skiff_engine::Command {
@@ -334,7 +334,7 @@ fn refusal(context: &Context, error: &ProposeError) -> Refusal {
     }
 }
 
-/// What a read finds in a state.
+/// Serves a get or list from a state.
 fn read(call: &Call, state: &State) -> Result<Answer, Refusal> {
     let objects = match call {
         Call::Get(key) => state.get(key).cloned().into_iter().collect(),

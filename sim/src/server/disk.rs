@@ -1,4 +1,4 @@
-//! The disk in memory as a server sees it, honest or not.
+//! A server's in-memory disk, optionally wrapped to skip syncs for a mutation.
 
 use std::io;
 use std::path::Path;
@@ -9,9 +9,9 @@ use skiff_store::disk::{Disk, DiskFile, MemoryDisk};
 
 use crate::mutation::Mutation;
 
-/// Where a frame of the log has the length of what it says, which is encrypted.
+/// Byte range of the length field in a log frame. The payload is encrypted, so only its length identifies it.
 const LENGTH: std::ops::Range<usize> = 4..8;
-/// The length of a hard state alone, with its salt and its tag. Nothing else is as short.
+/// Payload length of a frame that holds only a hard state, including salt and tag. All other frames are longer.
 const HARD_STATE: u32 = 16 + 25 + 16;
 
 /// A disk that skips some syncs.
@@ -21,7 +21,7 @@ pub(super) struct HastyDisk {
     only_votes: bool,
 }
 
-/// The disk for a server, as honest as the simulation wants it.
+/// The disk to give to a server: the plain one, or one that skips syncs if the mutation requires it.
 pub(super) fn of(disk: &MemoryDisk, mutation: Option<Mutation>) -> Arc<dyn Disk> {
     let only_votes = match mutation {
         Some(Mutation::AcknowledgeBeforeSync) => false,
@@ -86,7 +86,7 @@ impl Disk for HastyDisk {
 struct HastyFile {
     inner: Arc<dyn DiskFile>,
     only_votes: bool,
-    /// The next sync is skipped.
+    /// Whether the next sync is skipped.
     skips: AtomicBool,
 }
 

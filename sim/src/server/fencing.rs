@@ -1,4 +1,5 @@
-//! The leader's loop for leases, stepped by hand: heartbeats, a linearizable read, then the real grantor.
+//! The leader's lease loop as a state machine: collects heartbeats, does a linearizable read, then runs the real
+//! grantor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,17 +14,17 @@ use crate::context::Context;
 use crate::message::{Message, Peer};
 use crate::time::Time;
 
-/// The loop of one leader.
+/// The lease loop of one leader.
 #[derive(Debug, Default)]
 pub(super) struct Fencing {
     grantor: Grantor,
     term: u64,
-    /// The heartbeats that had arrived when the read began.
+    /// The heartbeats that had arrived when the read started.
     sent: BTreeMap<String, Duration>,
     stage: Stage,
 }
 
-/// What the loop waits for.
+/// What the loop is waiting for.
 #[derive(Debug, Default)]
 enum Stage {
     #[default]
@@ -34,7 +35,7 @@ enum Stage {
 }
 
 impl Fencing {
-    /// Begins a round unless one is under way. Returns whether the member was asked something.
+    /// Starts a round unless one is in progress. Returns whether a read was requested.
     pub(super) fn begin(
         &mut self,
         place: &Place<'_>,
@@ -52,7 +53,7 @@ impl Fencing {
         is_due
     }
 
-    /// Goes on with the round. Returns whether writes were proposed.
+    /// Advances the current round. Returns whether writes were proposed.
     pub(super) fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
         match &mut self.stage {
             Stage::ReadIndex(ticket) => {

@@ -1,5 +1,5 @@
-//! The leader's loops, stepped by hand: the passes are the real ones, only the waiting between them
-//! is the simulation's.
+//! The leader's controllers and scheduler, driven step by step. They use the real reconcile functions and scheduler,
+//! but the loop around them is simulated.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ use crate::mutation::Mutation;
 use crate::time::Time;
 use crate::workload::stack::RIVAL;
 
-/// How old the state is that a careless scheduler looks at.
+/// Age of the state that the scheduler sees under [`Mutation::BindUnguarded`].
 const STALE_MICROS: u64 = 400_000;
 
-/// The mistakes that controllers can make, by their names.
+/// The mutation that distorts each controller's view of the state, by controller name.
 const MISREADINGS: [(&str, Mutation); 5] = [
     ("replica_set", Mutation::ShareClaims),
     ("job", Mutation::ForgetIndexes),
@@ -29,7 +29,7 @@ const MISREADINGS: [(&str, Mutation); 5] = [
     ("volume_claim", Mutation::ForgetClaims),
 ];
 
-/// The loops of one leader, in one of its terms.
+/// The loops of one leader for one term.
 #[derive(Debug)]
 pub(super) struct Loops {
     runners: Vec<Runner>,
@@ -38,9 +38,9 @@ pub(super) struct Loops {
     scheduling: Option<Scheduling>,
     pub(super) fencing: Fencing,
     health: Option<WriteTicket>,
-    /// For how long its server had been listening when it began to lead.
+    /// The server's listening time when it became leader, plus the time that agents get to reconnect.
     since: std::time::Duration,
-    /// For the careless scheduler: earlier states.
+    /// Earlier states, kept only for [`Mutation::BindUnguarded`].
     earlier: BTreeMap<Time, State>,
 }
 
@@ -58,12 +58,12 @@ struct Scheduling {
     not_before: Time,
 }
 
-/// What a step of the loops sees of its server.
+/// The parts of a server that the loops need.
 pub(super) struct Place<'a> {
     pub(super) index: usize,
     pub(super) member: &'a Member,
     pub(super) hub: &'a WatchHub,
-    /// What its clock shows.
+    /// The server's wall clock.
     pub(super) wall: Millis,
 }
 
@@ -86,7 +86,7 @@ impl Loops {
         }
     }
 
-    /// Does all that can be done now. Returns whether writes were proposed.
+    /// Runs all loops that have work. Returns whether writes were proposed.
     pub(super) fn step(&mut self, context: &mut Context, place: &Place<'_>) -> bool {
         self.wake(context, place);
         let mut proposed = self.fencing.step(context, place);
@@ -99,7 +99,7 @@ impl Loops {
         proposed | self.schedule(context, place)
     }
 
-    /// When there will be something to do by time alone.
+    /// The time of the next requeue, retry or resync.
     pub(super) fn next_due(&self) -> Time {
         let due = self.runners.iter().filter_map(|runner| {
             let idle = runner.under_way.is_none();
@@ -110,7 +110,7 @@ impl Loops {
         due.chain(waits).fold(self.resync_at, Time::min)
     }
 
-    /// Turns changes into wake-ups.
+    /// Queues the keys affected by new changes, and all keys on a resync.
     fn wake(&mut self, context: &Context, place: &Place<'_>) {
         let state = place.member.state();
         while let Some(change) = self.wake.as_mut().and_then(Watch::try_next) {
@@ -145,7 +145,7 @@ impl Loops {
         scheduling.step(context, place, stale)
     }
 
-    /// The state as it was some time ago.
+    /// The newest saved state that is at least `STALE_MICROS` old.
     fn stale(&mut self, now: Time) -> Option<State> {
         let old = Time(now.0.saturating_sub(STALE_MICROS));
         let newest = self.earlier.range(..=old).next_back().map(|(at, _)| *at)?;
@@ -153,7 +153,7 @@ impl Loops {
         self.earlier.get(&newest).cloned()
     }
 
-    /// Looks at the heartbeats; whether writes were proposed.
+    /// Runs the node health check. Returns whether writes were proposed.
     pub(super) fn look_at_health(
         &mut self,
         context: &mut Context,
@@ -291,7 +291,7 @@ impl Scheduling {
     }
 }
 
-/// Makes a write succeed whatever is there.
+/// Sets a write's guard to the current revision, so that it succeeds despite concurrent changes.
 fn unguard(write: &mut Write, state: &State) {
     let found = state.get(write.key()).map(Object::revision);
     let guard = |revision: Revision| Expect::At(revision);

@@ -1,4 +1,4 @@
-//! Starting and killing a server's process.
+//! Starts and kills simulated server processes.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -28,30 +28,30 @@ use crate::options::Fault;
 use crate::rng::Rng;
 use crate::time::{Time, millis};
 
-/// Recent changes kept for watches, in bytes: few, so that readers meet 410 now and then.
+/// Size of the watch history in bytes. It is small, so that readers sometimes get a 410.
 const HISTORY_BYTES: usize = 512 << 10;
-/// Bytes of log between checkpoints: few, so that members fall behind them.
+/// Log bytes between checkpoints. It is small, so that members sometimes need a snapshot.
 const CHECKPOINT_BYTES: u64 = 256 << 10;
-/// One change in so many is kept from watchers, when that is the mistake to be made.
+/// Changes per thousand that are hidden from watchers under [`Mutation::DropWatchEvent`].
 const DROPPED_PER_MILLE: u64 = 5;
-/// Of a thousand deaths, so many come in the middle of a write, and after how many writes and syncs.
+/// Crashes per thousand that happen in the middle of a write, within the next `TORN_AFTER` writes and syncs.
 const TORN_PER_MILLE: u64 = 600;
 const TORN_AFTER: u64 = 6;
-/// A server that cannot be opened is tried again after so many milliseconds.
+/// Delay in milliseconds before a server that failed to start is started again.
 const OPEN_AGAIN_MILLIS: u64 = 500;
 
-/// A virtual time for those who want an `Instant`. Only differences of these are ever looked at.
+/// Converts virtual time to an `Instant`. Only differences between such instants are ever used.
 pub(super) fn instant(now: Time) -> Instant {
     static BEGIN: OnceLock<Instant> = OnceLock::new();
     #[expect(
         clippy::disallowed_methods,
-        reason = "some instant is needed to count from; which one makes no difference"
+        reason = "any fixed instant works as the origin of virtual time"
     )]
     let begin = *BEGIN.get_or_init(Instant::now);
     begin + now.since(Time::default())
 }
 
-/// Where the member puts messages for the others.
+/// Collects the member's outgoing Raft messages.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox(Arc<Mutex<Vec<eraftpb::Message>>>);
 
@@ -68,14 +68,14 @@ impl Outbound for Outbox {
     }
 }
 
-/// What the member applied and nobody has looked at yet.
+/// Queue of what the member has applied and the invariant checker has not seen yet.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Feed(Arc<Mutex<Vec<Applied>>>);
 
 #[derive(Debug)]
 struct Applied {
     state: State,
-    /// None if a snapshot took the state's place.
+    /// `None` if the state was replaced by a snapshot.
     changes: Option<Vec<Change>>,
 }
 
@@ -85,7 +85,7 @@ impl Feed {
         waiting.push(applied);
     }
 
-    /// Shows the witness what was applied.
+    /// Passes the queued changes to the trace and the invariant checker.
     pub(super) fn drain(&self, context: &mut Context, server: usize) {
         let applied = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         for Applied { state, changes } in applied {
@@ -101,7 +101,7 @@ impl Feed {
                 None => {
                     let revision = state.revision();
                     context.say(format_args!(
-                        "s{} took a snapshot of {revision}",
+                        "s{} installed a snapshot at revision {revision}",
                         server + 1
                     ));
                     context.witness.recovered(server, &state);
@@ -112,7 +112,7 @@ impl Feed {
 }
 
 impl Server {
-    /// Starts the process. If it cannot start for now, it is tried again.
+    /// Starts the server process. If the disk is full, the start is retried later.
     pub(crate) fn start(&mut self, context: &mut Context) {
         if self.doomed {
             self.crash(context);
@@ -194,7 +194,7 @@ impl Server {
         }
     }
 
-    /// A full disk may be the reason, and ends; everything else is wrong.
+    /// Handles a failed start. A full disk is temporary, so retry; any other failure is a violation.
     fn not_opened(&self, context: &mut Context, error: &dyn std::error::Error) {
         let mut words = error.to_string();
         let mut full = false;
@@ -214,7 +214,7 @@ impl Server {
         }
     }
 
-    /// Kills the machine: at once, or in the middle of one of its next writes.
+    /// Crashes the machine, either immediately or in the middle of one of its next writes.
     pub(crate) fn kill(&mut self, context: &mut Context) {
         let torn = context.options.has(Fault::TornWrite) && context.rng.per_mille(TORN_PER_MILLE);
         if torn && self.running.is_some() {
@@ -225,9 +225,9 @@ impl Server {
         }
     }
 
-    /// Kills the process and the machine under it: what was not synced may be gone.
+    /// Crashes the process and its machine. Unsynced data may be lost.
     pub(crate) fn crash(&mut self, context: &mut Context) {
-        // Whatever waited for the stopped process meets a dead one.
+        // Release the events held for a paused process; they will now find it dead.
         self.resume(context);
         let torn = std::mem::take(&mut self.doomed);
         let Some(running) = self.running.take() else {
@@ -235,7 +235,7 @@ impl Server {
         };
         self.disk.crash();
         self.break_connections(context, &running);
-        // Whatever lives on in the process must not touch the disk any more; its handles are dead.
+        // Drop the process only after the disk has crashed, so that its destructors cannot write anything.
         drop(running);
         if context.makes(Mutation::ForgetDisk) {
             self.disk = MemoryDisk::new(context.rng.draw());
@@ -250,8 +250,7 @@ impl Server {
         context.say(format_args!("s{} died{how}", self.index + 1));
     }
 
-    /// The machine is lost for ever, and another one stands ready in its place: with an empty disk
-    /// and another id. Returns both ids.
+    /// Replaces the machine with one that has an empty disk and a new member id. Returns the old and the new id.
     pub(crate) fn replace_machine(&mut self, context: &mut Context) -> (u64, u64) {
         self.crash(context);
         let lost = self.id;
@@ -261,7 +260,7 @@ impl Server {
         (lost, self.id)
     }
 
-    /// Asks for a change of members; the answer comes to this life of the server.
+    /// Requests a membership change. Returns the current incarnation and the pending result.
     pub(crate) fn change_members(
         &mut self,
         context: &mut Context,
@@ -272,7 +271,7 @@ impl Server {
         Some((self.life, ticket))
     }
 
-    /// Asks another member to take over; what comes of it is seen.
+    /// Requests a leadership transfer without waiting for the result.
     pub(crate) fn hand_over(&mut self, context: &mut Context) {
         if let Some(running) = &self.running {
             drop(running.member.transfer(None));
@@ -311,7 +310,7 @@ impl Server {
     }
 }
 
-/// A change in a few words.
+/// Formats a change for the trace.
 fn describe(change: &Change) -> String {
     let verb = match (&change.was, &change.now) {
         (None, _) => "new",
@@ -335,7 +334,7 @@ fn describe(change: &Change) -> String {
     )
 }
 
-/// What the store calls when it has applied something.
+/// The callback that the store calls after applying changes.
 fn listener(context: &mut Context, hub: WatchHub, feed: Feed) -> skiff_store::OnApplied {
     let drops = context.makes(Mutation::DropWatchEvent);
     let mut rng = Rng::new(if drops { context.rng.draw() } else { 0 });

@@ -1,4 +1,4 @@
-//! What servers send each other: raft's messages, snapshots, requests passed on, and the answers.
+//! A server's network messages: Raft messages, snapshots, requests, forwarded responses and heartbeats.
 
 use raft::eraftpb::{EntryType, MessageType};
 use skiff_store::raft::member::Ticket;
@@ -9,15 +9,15 @@ use crate::event::Part;
 use crate::message::{Message, Peer};
 use crate::mutation::Mutation;
 
-/// The entry that a forgetful follower skips is one of so many.
+/// Raft messages per thousand in which an entry is blanked under [`Mutation::SkipEntry`].
 const SKIPPED_PER_MILLE: u64 = 5;
 
-/// Snapshots that are being stored, and who sent them.
+/// Snapshots that are being installed, with their senders.
 #[derive(Debug, Default)]
 pub(super) struct Installs(Vec<(Peer, Ticket<Result<(), String>>)>);
 
 impl Installs {
-    /// Tells the senders of those that are done.
+    /// Reports the outcome of each finished install to its sender.
     pub(super) fn poll(&mut self, context: &mut Context, (index, member): (usize, u64)) {
         self.0.retain_mut(|(sender, ticket)| {
             let Some(stored) = ticket.poll() else {
@@ -38,11 +38,11 @@ impl Installs {
 }
 
 impl Turn<'_> {
-    /// Sends off what the member has for the others.
+    /// Sends the member's outgoing Raft messages.
     pub(super) fn flush(&mut self, context: &mut Context) {
         let me = Peer::Server(self.index);
         let mut messages = self.running.outbox.take();
-        // Raft keeps its peers in a hash map, whose order may differ between machines.
+        // Sort for determinism: Raft keeps its peers in a hash map, whose order may differ between machines.
         messages.sort_by_key(|message| message.to);
         for message in messages {
             let to = Peer::Server(place_of(message.to, context.options.servers));
@@ -62,10 +62,10 @@ impl Turn<'_> {
         }
     }
 
-    /// Takes what arrives.
+    /// Handles an incoming message.
     pub(super) fn receive(&mut self, context: &mut Context, from: Peer, message: Message) {
         match message {
-            // For the one whose place this server has taken.
+            // The message is for the member that this server has replaced.
             Message::Raft(message) if message.to != self.id => {}
             Message::Snapshot(parts) if parts.0.to != self.id => {
                 let refused = Message::SnapshotDone {
@@ -114,13 +114,13 @@ impl Turn<'_> {
                     self.running.heard.insert(name, (context.now, sent));
                 }
             }
-            // These are for agents and clients.
+            // Only agents and clients receive these.
             Message::Watch { .. } | Message::Grant(_) => {}
         }
     }
 }
 
-/// Takes the commands out of one entry: whoever applies it applies nothing.
+/// Removes the commands from one entry, so that applying it changes nothing.
 fn skip_one(message: &mut raft::eraftpb::Message) {
     let mut entries = message.mut_entries().iter_mut();
     if let Some(entry) = entries

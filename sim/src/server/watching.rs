@@ -1,4 +1,4 @@
-//! The watches that a server has open: changes go out as they come.
+//! The server side of watches: sends changes to their readers as they are applied.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::context::Context;
 use crate::message::{Item, Message, Peer};
 use crate::mutation::Mutation;
 
-/// All watches, by the id of the request that began each.
+/// A server's open watches, by request id.
 #[derive(Debug, Default)]
 pub(super) struct Watching(BTreeMap<u64, (Peer, Watch)>);
 
 impl Watching {
-    /// Begins a watch.
+    /// Starts a watch.
     pub(super) fn begin(
         &mut self,
         context: &mut Context,
@@ -34,7 +34,7 @@ impl Watching {
         }
     }
 
-    /// Sends what is new.
+    /// Sends each watch its new changes.
     pub(super) fn pump(&mut self, context: &mut Context, me: usize) {
         self.0.retain(|id, (to, watch)| {
             while let Some(change) = watch.try_next() {
@@ -48,7 +48,7 @@ impl Watching {
         });
     }
 
-    /// Tells all how far they are.
+    /// Sends a bookmark on each watch.
     pub(super) fn bookmark(&mut self, context: &mut Context, me: usize) {
         for (id, (to, watch)) in &self.0 {
             if let Some(revision) = watch.bookmark() {
@@ -58,12 +58,12 @@ impl Watching {
         }
     }
 
-    /// Forgets a watch whose connection broke.
+    /// Removes a watch whose connection broke.
     pub(super) fn end(&mut self, id: u64) {
         self.0.remove(&id);
     }
 
-    /// The watches and who reads them.
+    /// The id and reader of each watch.
     pub(super) fn readers(&self) -> impl Iterator<Item = (u64, Peer)> {
         self.0.iter().map(|(id, (peer, _))| (*id, *peer))
     }

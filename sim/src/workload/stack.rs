@@ -1,4 +1,4 @@
-//! What a team runs beside its shop: a database, batches, claims, and Deployments that compete for whole nodes.
+//! The `stack` workload: a database, Jobs, claims, and Deployments that compete for whole nodes.
 
 use std::time::Duration;
 
@@ -11,20 +11,20 @@ use crate::invariants::Objects;
 use crate::message::Call;
 use crate::rng::Rng;
 
-/// The image of Jobs, and how long it runs.
+/// The image of Jobs. Its containers exit after `BATCH_RUNS`.
 pub(crate) const BATCH: &str = "batch:v1";
 pub(crate) const BATCH_RUNS: Duration = Duration::from_millis(1500);
-/// The StatefulSet: ordered and fenced.
+/// Name of the ordered, fenced StatefulSet.
 pub(crate) const DATABASE: &str = "db";
-/// The Deployment of one replica on a ReadWriteOnce claim, and that claim.
+/// Name of the one-replica Deployment and of its ReadWriteOnce claim.
 pub(crate) const LEDGER: &str = "ledger";
-/// The Deployment of the lowest priority. Its budget keeps so many pods.
+/// Name of the lowest-priority Deployment. Its disruption budget requires `BULK_MIN` pods.
 pub(crate) const BULK: &str = "bulk";
 pub(crate) const BULK_MIN: u32 = 2;
-/// Two Deployments of the same, higher priority.
+/// Names of two Deployments that share a higher priority.
 const URGENT: &str = "urgent";
 pub(crate) const RIVAL: &str = "rival";
-/// Claims outnumber the volumes, so that they compete.
+/// There are more claims than volumes, so that claims compete.
 const CLAIMS: usize = 4;
 const VOLUMES: usize = 2;
 
@@ -54,7 +54,7 @@ fn delete(key: Key) -> Call {
     Call::Delete { key, at_once: None }
 }
 
-/// A Deployment whose pods take most of a node.
+/// Creates a Deployment whose pods each need most of a node.
 fn large(name: &str, class: &str, replicas: u32) -> Call {
     let labels = json!({"app": name});
     let container =
@@ -80,7 +80,8 @@ fn database() -> Call {
     object(Kind::StatefulSet, DATABASE, json!({"spec": spec}))
 }
 
-/// Its pod is evicted from a node that is unreachable for a few seconds, so that outages are both short and long.
+/// Creates the ledger Deployment. Its pod has a short toleration, so that some outages end before the eviction and some
+/// after.
 fn ledger() -> Call {
     let labels = json!({"app": LEDGER});
     let impatient = json!([{"key": skiff_api::UNREACHABLE, "operator": "Exists",
@@ -97,7 +98,7 @@ fn ledger_containers(version: u64) -> Value {
         "volumeMounts": [{"name": "data", "mountPath": "/data"}]}])
 }
 
-/// A rollout of the ledger, by either strategy that has no surge, or the deletion of its pod.
+/// Deletes the ledger's pod, or starts a rollout with one of the two strategies that have no surge.
 fn disturb_ledger(rng: &mut Rng, objects: &Objects) -> Call {
     let strategy = match (rng.below(3), objects.pods_of(LEDGER).next()) {
         (0, Some(pod)) => return delete(pod.key().clone()),
@@ -114,7 +115,7 @@ fn disturb_ledger(rng: &mut Rng, objects: &Objects) -> Call {
     )
 }
 
-/// A failed index is not tried again: the back-off would outlast the time for healing.
+/// An indexed Job. Failed indexes are not retried, because the backoff would exceed the time allowed for healing.
 fn job(completions: u32) -> Value {
     let pod = json!({"restartPolicy": "Never", "terminationGracePeriodSeconds": 2,
         "containers": [{"name": "main", "image": BATCH}]});
@@ -122,10 +123,10 @@ fn job(completions: u32) -> Value {
         "backoffLimitPerIndex": 0, "template": {"spec": pod}}})
 }
 
-/// What has to be there before anything else, the last one first.
+/// The calls that create the initial objects, in reverse order.
 pub(crate) fn beginning() -> Vec<Call> {
     let budget = json!({"minAvailable": BULK_MIN, "selector": {"matchLabels": {"app": BULK}}});
-    // Without a history, no Job's name stands in the way of a second run.
+    // Keep no Job history, so that an existing Job's name cannot mask a duplicate run.
     let minutely = json!({"schedule": "* * * * *", "jobTemplate": job(1),
         "successfulJobsHistoryLimit": 0, "failedJobsHistoryLimit": 0});
     let network =
@@ -148,8 +149,8 @@ pub(crate) fn beginning() -> Vec<Call> {
     ]
 }
 
-/// What lets the cluster come to rest: no more Jobs by the clock, and room for every pod. The ledger would wait
-/// for a node that stays dead.
+/// The calls that let the cluster settle: suspend the CronJob and scale down so that every pod fits. The ledger is
+/// scaled down too, because it would wait forever for a dead node.
 pub(crate) fn ending() -> Vec<Call> {
     let emptied = [BULK, URGENT, RIVAL, LEDGER]
         .map(|name| patch(Kind::Deployment, name, &json!({"replicas": 0})));
@@ -157,7 +158,7 @@ pub(crate) fn ending() -> Vec<Call> {
     emptied.into_iter().chain([suspended]).collect()
 }
 
-/// What somebody does next who sees these objects.
+/// A random call, given the current objects.
 pub(crate) fn some_call(rng: &mut Rng, objects: &Objects) -> Call {
     let replicas = |count: u64| json!({"replicas": count});
     let (own, volume) = (

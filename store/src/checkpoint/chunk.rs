@@ -1,5 +1,5 @@
-//! Records as one stream of bytes, cut into chunks: sled takes a few large values with less work than
-//! many small ones, but not too large ones.
+//! Serializes records into one byte stream and splits it into chunks. sled handles a few large values more efficiently
+//! than many small ones, up to a size limit.
 
 use bytes::Bytes;
 
@@ -7,13 +7,14 @@ use super::mark::{Fields, Summary};
 use super::{CheckpointError, Record};
 use crate::seal::TAG_BYTES;
 
-/// Larger values than 4000 bytes go to files that sled never syncs; a chunk gets longer when it is
-/// encrypted.
+/// Chunk size before the encryption tag is added. sled stores values over 4000 bytes in separate files that it never
+/// syncs.
 const CHUNK_BYTES: usize = 4000 - TAG_BYTES;
-/// revision, length, checksum: before each body.
+/// Size of the header before each record's body: revision, length, checksum.
 const HEADER_BYTES: usize = 8 + 4 + 4;
 
-/// Cuts records into chunks, until there are no more or `take` wants none; tells what they come to.
+/// Splits `records` into chunks and passes each to `take`, stopping early if it returns false. Returns the records'
+/// summary.
 pub(super) fn cut(
     records: &mut dyn Iterator<Item = Record>,
     mut take: impl FnMut(Vec<u8>) -> bool,
@@ -52,16 +53,16 @@ fn header(record: &Record, sum: u32) -> Vec<u8> {
     header
 }
 
-/// Joins chunks of any length to records again.
+/// Reassembles records from chunks of any length.
 #[derive(Debug, Default)]
 pub(super) struct Joiner {
-    /// What does not make a whole record yet.
+    /// The bytes of the next, still incomplete record.
     bytes: Vec<u8>,
     summary: Summary,
 }
 
 impl Joiner {
-    /// Takes the next chunk; gives each record that it completes to `visit`.
+    /// Adds the next chunk and passes each completed record to `visit`.
     pub(super) fn add(
         &mut self,
         chunk: &[u8],
@@ -91,7 +92,7 @@ impl Joiner {
         Ok(())
     }
 
-    /// What all records came to.
+    /// Returns the summary of all records, or an error if the last one is incomplete.
     pub(super) fn end(self) -> Result<Summary, CheckpointError> {
         if self.bytes.is_empty() {
             Ok(self.summary)

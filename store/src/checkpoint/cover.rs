@@ -1,5 +1,5 @@
-//! The file beside a checkpoint's database that says how its values are encrypted. A checkpoint
-//! without one is from before, and nothing in it is encrypted.
+//! The `COVER` file next to a checkpoint's database, which records how its values are encrypted. A checkpoint without
+//! this file was written by an older version and is unencrypted.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -13,17 +13,17 @@ use crate::private;
 use crate::seal::{Purpose, Salt, Sealer, StorageKey};
 
 const FILE: &str = "COVER";
-/// Before the salt and the name of the key.
+/// Start of the file; the salt and the key id follow.
 const WORDS: &str = "skiff-checkpoint 2 ";
-/// The number of the record that closes a checkpoint; a chunk's is its place.
+/// The nonce for the closing record. A chunk's nonce is its index.
 const MARK: u64 = u64::MAX;
 
-/// What encrypts the values of one checkpoint, each bound to its place. None for one from before.
+/// Encrypts the values of one checkpoint, binding each to its index. `None` for a legacy unencrypted checkpoint.
 #[derive(Debug)]
 pub(super) struct Cover(Option<Sealer>);
 
 impl Cover {
-    /// Begins a new checkpoint in its directory.
+    /// Creates the `COVER` file of a new checkpoint in `dir`.
     pub(super) fn make(dir: &Path, key: &StorageKey) -> Result<Self, CheckpointError> {
         let path = dir.join(FILE);
         let make = || {
@@ -36,13 +36,13 @@ impl Cover {
         step("create", &path, make()).map(|sealer| Self(Some(sealer)))
     }
 
-    /// None at all, as versions without encryption had it.
+    /// No encryption, as in older versions.
     #[cfg(test)]
     pub(super) const fn none() -> Self {
         Self(None)
     }
 
-    /// Reads how the checkpoint in a directory is encrypted.
+    /// Reads the encryption parameters of the checkpoint in `dir`.
     pub(super) fn read(dir: &Path, key: &StorageKey) -> Result<Self, CheckpointError> {
         let path = dir.join(FILE);
         let text = match fs::read_to_string(&path) {
@@ -53,29 +53,29 @@ impl Cover {
         let words = text.trim_end().strip_prefix(WORDS);
         let parts = words.and_then(|words| words.split_once(' '));
         let parts = parts.and_then(|(salt, id)| Some((Salt::from_hex(salt).ok()?, id)));
-        let damaged = CheckpointError::Damaged("nothing says how it is encrypted");
+        let damaged = CheckpointError::Damaged("its COVER file is malformed");
         let (salt, id) = parts.ok_or(damaged)?;
         key.check(id, dir)?;
         Ok(Self(Some(key.sealer(Purpose::Checkpoint, &salt))))
     }
 
-    /// A chunk as the database holds it.
+    /// Encrypts a chunk for storage.
     pub(super) fn chunk(&self, place: u64, chunk: Vec<u8>) -> Vec<u8> {
         self.seal(place, chunk)
     }
 
-    /// The closing record as the database holds it.
+    /// Encrypts the closing record for storage.
     pub(super) fn mark(&self, mark: Vec<u8>) -> Vec<u8> {
         self.seal(MARK, mark)
     }
 
-    /// A chunk as it was.
+    /// Decrypts a chunk; `None` if it fails authentication.
     pub(super) fn open_chunk(&self, place: &[u8], value: &[u8]) -> Option<Vec<u8>> {
         let place = u64::from_be_bytes(place.try_into().ok()?);
         self.open(place, value)
     }
 
-    /// The closing record as it was.
+    /// Decrypts the closing record; `None` if it fails authentication.
     pub(super) fn open_mark(&self, value: &[u8]) -> Option<Vec<u8>> {
         self.open(MARK, value)
     }

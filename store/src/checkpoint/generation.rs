@@ -1,5 +1,5 @@
-//! Generations: one directory for each checkpoint, written once, under a name that it gets only
-//! when it is complete.
+//! Checkpoint generations. Each checkpoint has its own directory, which is written once and gets its final name only
+//! when complete.
 
 use std::fs::{self, File};
 use std::io;
@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use super::CheckpointError;
 use crate::private;
 
-/// How many complete generations stay: the newest, and the one to fall back to.
+/// Number of complete generations kept: the newest and one fallback.
 pub(super) const KEPT: usize = 2;
 const PREFIX: &str = "sealed-";
-/// Of the generations from before they were encrypted. The names differ so that an older version
-/// passes over what it can't read, and doesn't set it aside as damaged.
+/// Name prefix of legacy unencrypted generations. Encrypted ones use another prefix so that an older version ignores
+/// them instead of moving them aside as damaged.
 const PLAIN_PREFIX: &str = "gen-";
 const UNFINISHED: &str = ".new";
 const DAMAGED: &str = ".damaged";
 
-/// The directory in which generation directories stand.
+/// The directory that contains the generation directories.
 #[derive(Clone, Debug)]
 pub(super) struct Generations {
     dir: PathBuf,
@@ -34,7 +34,7 @@ impl Generations {
         &self.dir
     }
 
-    /// Whether a complete generation, or one set aside, is from before checkpoints were encrypted.
+    /// Whether any legacy unencrypted generation remains, including damaged ones.
     pub(super) fn holds_plain(&self) -> Result<bool, CheckpointError> {
         let names = self.names()?;
         Ok(names.iter().any(|name| name.starts_with(PLAIN_PREFIX)))
@@ -56,7 +56,7 @@ impl Generations {
         self.dir.join(format!("{PREFIX}{number:08}"))
     }
 
-    /// An empty directory for a generation that is being written.
+    /// Creates an empty temporary directory for a new generation.
     pub(super) fn begin(&self, number: u64) -> Result<PathBuf, CheckpointError> {
         step("create", &self.dir, private::make_dir(&self.dir))?;
         let path = self
@@ -69,7 +69,7 @@ impl Generations {
         Ok(path)
     }
 
-    /// Syncs a generation and gives it its name.
+    /// Syncs a written generation and renames it to its final name.
     pub(super) fn complete_as(&self, written: &Path, number: u64) -> Result<(), CheckpointError> {
         sync_tree(written)?;
         let path = self.path(number);
@@ -81,7 +81,7 @@ impl Generations {
         Ok(())
     }
 
-    /// Puts a damaged generation out of the way, for whoever wants to look at it.
+    /// Renames a damaged generation so that it is no longer loaded but can still be inspected.
     pub(super) fn set_aside(&self, number: u64) -> Result<(), CheckpointError> {
         let from = self.path(number);
         let to = from.with_extension(DAMAGED.trim_start_matches('.'));
@@ -91,8 +91,7 @@ impl Generations {
         step("rename", &from, fs::rename(&from, &to))
     }
 
-    /// Removes unfinished generations, damaged ones that are not encrypted, and all complete ones but
-    /// the newest.
+    /// Removes unfinished generations, damaged unencrypted ones, and all complete ones except the newest `KEPT`.
     pub(super) fn tidy(&self) -> Result<(), CheckpointError> {
         let useless = |name: &&String| {
             let plain = name.starts_with(PLAIN_PREFIX) && name.ends_with(DAMAGED);
@@ -129,8 +128,7 @@ fn number(name: &str) -> Option<u64> {
         .ok()
 }
 
-/// Syncs every file below a directory, and the directories themselves: the database's own flush
-/// does not survive a power loss.
+/// Syncs all files and directories under `dir`, because sled's own flush does not survive a power loss.
 pub(super) fn sync_tree(dir: &Path) -> Result<(), CheckpointError> {
     let list = || fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>();
     for entry in step("list", dir, list())? {

@@ -1,11 +1,10 @@
-//! The record that closes a checkpoint: where it stands in history, and what its objects must come
-//! to.
+//! The closing record of a checkpoint: its position in the Raft log, and a summary for verifying its objects.
 
 use super::{Mark, Record};
 
 const MARK_VERSION: u8 = 1;
 
-/// What all records together must come to.
+/// The count, total size and combined checksum of a checkpoint's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
     count: u64,
@@ -14,7 +13,7 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
-    /// Adds a record; returns its own checksum.
+    /// Adds a record and returns that record's checksum.
     pub(super) fn add(&mut self, record: &Record) -> u32 {
         let mut hasher = crc32fast::Hasher::new();
         hasher.update(&record.revision.to_le_bytes());

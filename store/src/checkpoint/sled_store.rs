@@ -1,7 +1,7 @@
-//! Checkpoints in sled, in its safest use: a new database for each, one writer, small values,
-//! everything synced by us and read back before it counts.
+//! Stores checkpoints in sled, using it as conservatively as possible: a new database per checkpoint, one writer and
+//! small values. Every file is synced explicitly and read back before the checkpoint counts.
 //!
-//! sled panics on damage instead of returning an error, so it runs on a thread of its own.
+//! sled panics on corruption instead of returning an error, so it runs on its own thread.
 
 use std::path::Path;
 use std::thread;
@@ -14,21 +14,21 @@ use super::mark::{self, Summary};
 use super::{Checkpoint, CheckpointError, Checkpoints, Mark, Record};
 use crate::seal::StorageKey;
 
-/// sled's page cache: a checkpoint is written and read once, in order.
+/// Size of sled's page cache. Small, because a checkpoint is written and read once, sequentially.
 const CACHE_BYTES: u64 = 4 << 20;
-/// Chunks between the two halves of a write: bounds what waits in memory.
+/// Capacity of the channel to the sled thread, in chunks. Limits memory use during a write.
 const CHUNKS_QUEUED_MAX: usize = 64;
-/// Key of the record that closes a checkpoint; every other key is a chunk's number, in big endian.
+/// Key of the checkpoint's closing record. Every other key is a chunk index in big-endian order.
 const MARK_KEY: &[u8] = b"mark";
-/// What a database takes that holds next to nothing. A checkpoint needs no more free space than it takes: it
-/// lets the log be cut, which is the only way out of a full disk.
+/// Disk space taken by a nearly empty database. No extra margin is required: a checkpoint lets the log be truncated,
+/// which is the only way to recover from a full disk.
 const SPACE_MIN_BYTES: u64 = 1 << 20;
-/// How often a lock that is held is tried again…
+/// Number of retries while the database's file lock is held.
 const LOCK_TRIES: u32 = 100;
-/// …and after how long: a child becomes its program within milliseconds.
+/// Delay between those retries. A forked child releases the lock on `exec`, within milliseconds.
 const LOCK_WAIT: Duration = Duration::from_millis(10);
 
-/// Checkpoints as sled databases in one directory.
+/// Stores checkpoints as sled databases in one directory.
 #[derive(Debug)]
 pub struct SledCheckpoints {
     generations: Generations,
@@ -36,7 +36,7 @@ pub struct SledCheckpoints {
 }
 
 impl SledCheckpoints {
-    /// Keeps checkpoints below `dir`, which need not exist yet, encrypted with `key`.
+    /// Stores checkpoints under `dir`, which need not exist yet, encrypted with `key`.
     #[must_use]
     pub fn new(dir: &Path, key: StorageKey) -> Self {
         Self {
@@ -52,7 +52,7 @@ impl SledCheckpoints {
             return Ok(());
         };
         let free_bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
-        // sled takes up to three times the size of what it holds while it is being filled.
+        // While it is being filled, sled uses up to three times the size of its data.
         let needed_bytes = bytes.saturating_mul(3).saturating_add(SPACE_MIN_BYTES);
         if free_bytes < needed_bytes {
             return Err(CheckpointError::NoSpace {
@@ -83,9 +83,9 @@ impl Checkpoints for SledCheckpoints {
         match written.and_then(|()| self.generations.complete_as(&path, number)) {
             Ok(()) => self.generations.tidy(),
             Err(err) => {
-                // What is left of it may be all that the log lacks on a full disk.
+                // Remove the partial checkpoint: on a full disk the log may need that space.
                 if let Err(left) = self.generations.tidy() {
-                    tracing::warn!(error = %left, "an unfinished checkpoint is still there");
+                    tracing::warn!(error = %left, "cannot remove an unfinished checkpoint");
                 }
                 Err(err)
             }
@@ -103,10 +103,10 @@ impl Checkpoints for SledCheckpoints {
             };
             match on_own_thread(collect) {
                 Ok(checkpoint) => return Ok(Some(checkpoint)),
-                // It is good, and so may be the key that is missing.
+                // A wrong key is not corruption: keep the checkpoint, since the right key may still be supplied.
                 Err(err @ CheckpointError::Key(_)) => return Err(err),
                 Err(err) => {
-                    tracing::error!(%err, number, "a checkpoint cannot be read; it is set aside");
+                    tracing::error!(%err, number, "cannot read a checkpoint; moving it aside");
                     self.generations.set_aside(number)?;
                 }
             }
@@ -119,7 +119,7 @@ impl Checkpoints for SledCheckpoints {
     }
 }
 
-/// Writes a checkpoint, makes it durable and reads it back; tells how many bytes its objects have.
+/// Writes a checkpoint, makes it durable and verifies it by reading it back.
 fn write_to(
     path: &Path,
     key: &StorageKey,
@@ -131,7 +131,9 @@ fn write_to(
     let (reading, key) = (path.to_owned(), key.clone());
     let found = on_own_thread(move || read(&reading, &key, &mut |_| ()))?;
     if found != (mark.clone(), summary) {
-        return Err(CheckpointError::Damaged("it reads back differently"));
+        return Err(CheckpointError::Damaged(
+            "the data read back differs from what was written",
+        ));
     }
     Ok(())
 }
@@ -153,7 +155,7 @@ fn join<T>(thread: thread::JoinHandle<Result<T, CheckpointError>>) -> Result<T, 
     })
 }
 
-/// Fills a new database, the records coming from this thread and sled running on another.
+/// Fills a new database. This thread produces the chunks while sled runs on another.
 fn fill(
     path: &Path,
     cover: Cover,
@@ -172,7 +174,7 @@ fn fill(
                 let inserted = database.insert(place.to_be_bytes(), cover.chunk(place, chunk));
                 inserted.map_err(fail("fill"))?;
             }
-            // Without it the other side broke off, and the database is never completed.
+            // If no closing record arrives, the producer aborted and the database stays incomplete.
             if let Ok(mark) = closes.recv() {
                 let closed = database.insert(MARK_KEY, cover.mark(mark));
                 closed.map_err(fail("fill"))?;
@@ -183,7 +185,7 @@ fn fill(
     let thread = thread.map_err(CheckpointError::Thread)?;
     let summary = chunk::cut(records, |chunk| sender.send(chunk).is_ok());
     drop(sender);
-    // The other side is gone only if it failed; joining it tells why.
+    // Sending fails only if the sled thread failed; `join` returns its error.
     drop(closing.send(mark::encode(mark, summary)));
     join(thread)?;
     Ok(summary)
@@ -191,7 +193,7 @@ fn fill(
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "nothing tells when a child has become its program"
+    reason = "there is no way to wait for a forked child's exec"
 )]
 fn open(path: &Path) -> Result<sled::Db, CheckpointError> {
     let config = sled::Config::new()
@@ -215,15 +217,16 @@ fn open(path: &Path) -> Result<sled::Db, CheckpointError> {
     }
 }
 
-/// Whether the database's lock is held. Nobody else opens it, but a child that this process is just
-/// starting has all its files until it becomes its program, and their locks with them.
+/// Whether `err` means that the database's file lock is held. Only this process opens the database, but a child that it
+/// has just forked shares its open files and their locks until `exec`.
 fn is_locked(err: &std::io::Error) -> bool {
-    // sled keeps the system's error only as text.
+    // sled preserves the OS error only as text.
     let text = err.to_string();
     text.contains("could not acquire lock") && text.contains("WouldBlock")
 }
 
-/// Reads a whole database and verifies it at the end: what `visit` was given counts only then.
+/// Reads a whole database and verifies it at the end. The records passed to `visit` are valid only if this returns
+/// `Ok`.
 fn read(
     path: &Path,
     key: &StorageKey,
@@ -239,13 +242,16 @@ fn read(
     let closing = closing.ok_or(CheckpointError::Damaged("it was never completed"))?;
     let closing = cover.open_mark(&closing);
     let closing = closing.and_then(|closing| mark::decode(&closing));
-    let (mark, expected) = closing.ok_or(CheckpointError::Damaged("its mark is unreadable"))?;
+    let (mark, expected) =
+        closing.ok_or(CheckpointError::Damaged("its closing record is unreadable"))?;
     let mut joiner = Joiner::default();
     for pair in database.iter() {
         let (key, chunk) = pair.map_err(fail)?;
         if key != MARK_KEY {
             let chunk = cover.open_chunk(&key, &chunk);
-            let chunk = chunk.ok_or(CheckpointError::Damaged("a part of it was changed"))?;
+            let chunk = chunk.ok_or(CheckpointError::Damaged(
+                "a chunk was modified or corrupted",
+            ))?;
             joiner.add(&chunk, visit)?;
         }
     }
@@ -255,7 +261,7 @@ fn read(
     Ok((mark, expected))
 }
 
-/// Rewrites all checkpoints in a directory as a version without encryption would have written them.
+/// Rewrites all checkpoints in `dir` in the legacy unencrypted format.
 #[cfg(test)]
 pub(crate) fn unseal(dir: &Path, key: &StorageKey) {
     for number in Generations::new(dir).complete().unwrap() {

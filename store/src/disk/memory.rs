@@ -1,8 +1,8 @@
-//! A disk in memory that loses, tears, fills and stalls on demand, for tests and the simulator.
+//! An in-memory disk for tests and the simulator. It can lose or tear writes, run out of space and stall.
 //!
-//! It models what a file system promises and no more: a written sector may or may not survive a
-//! crash until `sync_data`; names survive in the order they were made, up to any point, until
-//! `sync_dir`. Sectors of 512 bytes are never torn inside, as on real media.
+//! It provides only what a file system guarantees. Until `sync_data`, each written sector may or may not survive a
+//! crash. Until `sync_dir`, an arbitrary prefix of the directory changes survives. A 512-byte sector is written
+//! atomically, as on real media.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,7 +13,7 @@ use super::{Disk, DiskFile};
 
 const SECTOR: usize = 512;
 
-/// Files in memory behind the [`Disk`] door, with faults. Clones are the same disk.
+/// An in-memory [`Disk`] with fault injection. Clones share the same disk.
 #[derive(Clone, Debug)]
 pub struct MemoryDisk {
     shared: Arc<Shared>,
@@ -27,22 +27,22 @@ struct Shared {
 
 #[derive(Debug)]
 struct Inner {
-    /// What the process sees.
+    /// The current directory entries: path to index in `files`.
     names: BTreeMap<PathBuf, usize>,
-    /// What would be there after a crash, but for `unsynced_names`.
+    /// The directory entries that are certain to survive a crash. Excludes `unsynced_names`.
     durable_names: BTreeMap<PathBuf, usize>,
     unsynced_names: Vec<NameChange>,
     files: Vec<Contents>,
-    /// The seed of the choices that crashes make.
+    /// State of the random generator that decides what a crash loses.
     random: u64,
-    /// Writes and syncs that still succeed; then the power is gone.
+    /// Number of operations that still succeed before the simulated power failure.
     operations_left: Option<u64>,
     operations: u64,
     capacity_bytes: u64,
     holding_syncs: bool,
-    /// So many syncs of directories fail, and do nothing.
+    /// Number of upcoming directory syncs that fail without effect.
     dir_syncs_failing: u64,
-    /// Counts crashes: handles of an earlier life are dead.
+    /// Number of crashes so far. Handles opened before the last crash are invalid.
     life: u64,
 }
 
@@ -61,7 +61,7 @@ struct Contents {
 }
 
 impl MemoryDisk {
-    /// An empty disk without faults and with endless space; `seed` decides what crashes lose.
+    /// An empty disk with no faults and unlimited space. `seed` determines what crashes lose.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let inner = Inner {
@@ -85,13 +85,13 @@ impl MemoryDisk {
         }
     }
 
-    /// Lets `operations` more writes, syncs and name changes succeed, then fails everything until
-    /// [`MemoryDisk::crash`]. The write that meets the limit is half done.
+    /// Lets `operations` more writes, syncs and directory changes succeed, then fails them all until
+    /// [`MemoryDisk::crash`]. A failing write stores only the first half of its data.
     pub fn fail_after(&self, operations: u64) {
         self.lock().operations_left = Some(operations);
     }
 
-    /// How many writes, syncs and name changes were asked for so far.
+    /// The number of writes, syncs and directory changes requested so far.
     #[must_use]
     pub fn operations(&self) -> u64 {
         self.lock().operations
@@ -102,24 +102,24 @@ impl MemoryDisk {
         self.lock().capacity_bytes = bytes;
     }
 
-    /// Makes every `sync_data` wait until [`MemoryDisk::release_syncs`]: a disk as slow as wanted.
+    /// Blocks every `sync_data` until [`MemoryDisk::release_syncs`], to simulate a slow disk.
     pub fn hold_syncs(&self) {
         self.lock().holding_syncs = true;
     }
 
-    /// Ends [`MemoryDisk::hold_syncs`].
+    /// Unblocks the syncs held by [`MemoryDisk::hold_syncs`].
     pub fn release_syncs(&self) {
         self.lock().holding_syncs = false;
         self.shared.released.notify_all();
     }
 
-    /// Makes the next `count` syncs of directories fail.
+    /// Makes the next `count` directory syncs fail.
     pub fn fail_dir_syncs(&self, count: u64) {
         self.lock().dir_syncs_failing = count;
     }
 
-    /// Cuts the power: unsynced sectors and names survive or vanish by chance, faults end, and
-    /// every open handle is dead.
+    /// Simulates a power loss: unsynced sectors and directory changes are randomly kept or lost, injected faults end,
+    /// and all open handles become invalid.
     pub fn crash(&self) {
         let mut inner = self.lock();
         let choices = inner.unsynced_names.len() as u64 + 1;
@@ -139,10 +139,10 @@ impl MemoryDisk {
         self.shared.released.notify_all();
     }
 
-    /// Flips the bits of one byte, current and durable: damage that no crash explains.
+    /// Inverts one byte in both the current and the durable copy: corruption that no crash could cause.
     ///
     /// # Errors
-    /// There is no such file, or it is shorter.
+    /// The file does not exist or is too short.
     pub fn damage(&self, path: &Path, offset: u64) -> io::Result<()> {
         let mut inner = self.lock();
         let file = inner.find(path)?;
@@ -196,7 +196,7 @@ fn apply_name(names: &mut BTreeMap<PathBuf, usize>, change: &NameChange) {
 }
 
 impl Inner {
-    /// SplitMix64: enough chance for a fault, and the same on every platform.
+    /// A random number below `bound`. Uses SplitMix64, which is good enough for faults and identical on every platform.
     fn choose(&mut self, bound: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.random;
@@ -209,7 +209,7 @@ impl Inner {
         self.operations += 1;
         match &mut self.operations_left {
             None => Ok(()),
-            Some(0) => Err(io::Error::other("the power is gone")),
+            Some(0) => Err(io::Error::other("simulated power failure")),
             Some(left) => {
                 *left -= 1;
                 Ok(())
@@ -355,7 +355,7 @@ impl Disk for MemoryDisk {
     }
 
     fn lock(&self, _path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        // Crashed lives of a test may linger; their handles are dead, which is what matters.
+        // No locking is needed: a crashed instance may linger in a test, but its handles are invalid.
         Ok(Box::new(()))
     }
 
@@ -378,7 +378,9 @@ impl MemoryFile {
         if inner.life == self.life {
             Ok(inner)
         } else {
-            Err(io::Error::other("a handle from before the crash"))
+            Err(io::Error::other(
+                "the file handle was opened before the crash",
+            ))
         }
     }
 }
@@ -425,7 +427,9 @@ impl DiskFile for MemoryFile {
             inner = released.wait(inner).unwrap_or_else(PoisonError::into_inner);
         }
         if inner.life != self.life {
-            return Err(io::Error::other("a handle from before the crash"));
+            return Err(io::Error::other(
+                "the file handle was opened before the crash",
+            ));
         }
         inner.operate()?;
         inner.contents(self.file)?.sync();

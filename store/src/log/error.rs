@@ -1,4 +1,4 @@
-//! What can go wrong with the log, in words that name the way out.
+//! Errors of the Raft log. Messages for unrecoverable errors say what the operator can do.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,88 +9,87 @@ use crate::seal::WrongKey;
 /// Why the log could not be opened or written.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// An intact frame stands behind a damaged one: more than a torn last write.
+    /// An intact frame follows a damaged one, so the damage is not just a torn last write.
     #[error(
-        "the raft log is damaged: {path} at byte {offset} should hold frame {missing} and does \
-         not, yet frame {later} behind it is intact; acknowledged writes may be missing, so this \
-         server does not start. If other servers of the cluster run, move this one's data directory \
-         away and let it join again; otherwise go on with a server that is left with `skiff cluster \
-         recover`, or with a backup with `skiff cluster restore`",
+        "the raft log is damaged: frame {missing} is missing from {path} at byte {offset}, but the later \
+             frame {later} is intact. Acknowledged writes may be lost, so this server does not start. If \
+             other servers of the cluster are running, move this server's data directory away and let it join \
+             again. Otherwise run `skiff cluster recover` on a surviving server, or restore a backup with \
+             `skiff cluster restore`",
          path = path.display()
     )]
     Damaged {
-        /// The segment.
+        /// The segment file.
         path: PathBuf,
-        /// Where the damage begins.
+        /// The byte offset at which the damage starts.
         offset: u64,
-        /// The number of the frame that should be there.
+        /// The number of the frame expected at that offset.
         missing: u64,
-        /// The number of an intact frame behind it.
+        /// The number of a later, intact frame.
         later: u64,
     },
-    /// An intact frame says something that no version known here writes.
+    /// An intact frame has content that this version cannot parse.
     #[error("{} at byte {offset} was written by a newer version of skiff", path.display())]
     Version {
         /// The segment or the format file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset in the file.
         offset: u64,
     },
-    /// The checksum of a frame holds, and its key does not open it.
+    /// A frame has a valid checksum but fails decryption.
     #[error(
-        "{} at byte {offset} was changed by something other than skiff, or copied from another \
-         server; take a server or a backup that you trust",
+        "{} at byte {offset} was modified by something other than skiff, or copied from another server; \
+             recover from a server or a backup that you trust",
         path.display()
     )]
     Changed {
-        /// The segment.
+        /// The segment file.
         path: PathBuf,
-        /// Where.
+        /// The byte offset of the frame.
         offset: u64,
     },
-    /// The log was encrypted with another key.
+    /// The log was encrypted with a different key.
     #[error(transparent)]
     Key(#[from] WrongKey),
-    /// There are segments but the file that describes them is missing or damaged.
+    /// Segments exist, but the log's `FORMAT` file is missing or damaged.
     #[error(
-        "{} is missing or damaged, so the raft log beside it cannot be read; put the file back; or, \
-         if other servers of the cluster run, move the data directory away and join again; or make a \
-         new server with `skiff cluster restore`",
+        "{} is missing or damaged, so the raft log next to it cannot be read. Restore the file. \
+             Otherwise, if other servers of the cluster are running, move the data directory away and join \
+             again, or create a new server with `skiff cluster restore`",
          path.display()
     )]
     Format {
         /// The format file.
         path: PathBuf,
     },
-    /// The directory or a file in it could not be made.
+    /// The log directory or a file in it could not be created.
     #[error("create the raft log in {}", path.display())]
     Create {
-        /// What was to be made.
+        /// The directory or file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// A segment could not be opened or read.
     #[error("read the raft log in {}", path.display())]
     Read {
-        /// What was to be read.
+        /// The directory or file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// A frame could not be written or synced. What is on disk is unknown.
+    /// A frame could not be written or synced. The on-disk state is unknown.
     #[error("write the raft log {}", path.display())]
     Write {
-        /// The segment.
+        /// The segment file.
         path: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// The disk is full and every segment written in advance is used up. Nothing is lost: the
-    /// same append may be tried again.
+    /// The disk is full and all preallocated segments are used up. Nothing is lost, and the append can be retried.
     #[error("the disk is full: there is no space for another segment of the raft log")]
     NoSpace,
 }
@@ -111,8 +110,8 @@ impl LogError {
     }
 
     pub(super) fn write(path: &Path, source: io::Error) -> Self {
-        // File systems that copy on write can run full inside a file that was written before. The
-        // frame was not acknowledged and is written again as a whole, so trying again is safe.
+        // Copy-on-write file systems can run out of space even in a preallocated file. Retrying is safe: the frame was
+        // not acknowledged and is rewritten in full.
         if is_no_space(&source) {
             Self::NoSpace
         } else {

@@ -1,4 +1,4 @@
-//! The file that describes a log: what seeds its checksums, and which key encrypts its frames.
+//! The log's `FORMAT` file, which records the checksum salt and the id of the encryption key.
 
 use std::path::Path;
 
@@ -9,25 +9,25 @@ use crate::seal::StorageKey;
 
 const FILE: &str = "FORMAT";
 const FILE_NEW: &str = "FORMAT.new";
-/// Before the salt and the name of the key.
+/// Start of the file of an encrypted log; the salt and the key id follow.
 const SEALED_WORDS: &str = "skiff-log 2 ";
-/// Before the salt of a log that began without encryption, and was not opened since.
+/// Start of the file of a legacy unencrypted log that no newer version has opened yet; the salt follows.
 const PLAIN_WORDS: &str = "skiff-log 1 ";
-/// The file is one sector: it is there wholly or not at all.
+/// The file is one sector long, so it is written atomically.
 const BYTES: usize = SECTOR;
 
-/// What the file says.
+/// The content of the `FORMAT` file.
 #[derive(Debug, PartialEq, Eq)]
 struct Format {
     salt: u32,
-    /// The name of the key; none if nothing is encrypted yet.
+    /// The id of the encryption key; `None` if nothing is encrypted yet.
     key: Option<String>,
 }
 
-/// Whether there is a log that cannot be read without its key.
+/// Whether `dir` holds an encrypted log.
 ///
 /// # Errors
-/// The disk fails.
+/// Any I/O error.
 pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, LogError> {
     let names = disk.list(dir);
     let names = names.map_err(|source| LogError::read(dir, source))?;
@@ -37,9 +37,10 @@ pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, LogError> {
     Ok(read(disk, dir)?.is_some_and(|format| format.key.is_some()))
 }
 
-/// Reads the file of a log with files of these `names`, or makes it for a log without segments. A
-/// log from before is encrypted from here on: older versions must not take it for theirs, since they
-/// would see a torn tail in what they can't read.
+/// Reads the `FORMAT` file, or creates it if the log has no segments. `names` lists the files in `dir`.
+///
+/// A legacy log is marked as encrypted here. That stops older versions from opening it: they would mistake encrypted
+/// frames for a torn tail.
 pub(super) fn open(
     disk: &dyn Disk,
     dir: &Path,

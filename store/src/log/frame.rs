@@ -1,13 +1,12 @@
-//! Frames: the unit that is written with one fdatasync, and wholly there or not there at all.
+//! Log frames. A frame is written with one fdatasync and is recovered either completely or not at all.
 //!
-//! A frame starts on a sector, so that no write ever touches a sector that was acknowledged
-//! before. Its checksums are seeded by the log's own random salt and it carries a number that
-//! grows by one: neither what a recycled segment held before, nor anything that a user stored,
-//! can pass for the next frame.
+//! A frame starts on a sector boundary, so no write touches a sector that was already acknowledged. Frames are numbered
+//! consecutively, and their checksums are seeded with the log's random salt. So neither old content of a recycled
+//! segment nor user data can be mistaken for the next frame.
 //!
-//! What a frame says is encrypted, under a key that encrypts each number once: its salt stands before the
-//! frame. The checksums are over what is on the disk, so that a torn frame is known without any key. Logs from
-//! before have frames that are not encrypted; they are read, and never written.
+//! The payload is encrypted with a derived key that is used only once per frame number; the key's salt precedes the
+//! ciphertext. Checksums cover the bytes on disk, so a torn frame is detected without the key. Legacy unencrypted
+//! frames are read but never written.
 
 use std::io;
 
@@ -16,37 +15,37 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState};
 use crate::log::Base;
 use crate::seal::{Purpose, SALT_BYTES, Salt, Sealer, StorageKey, TAG_BYTES};
 
-/// Frames begin at multiples of this, the size that media write in one piece.
+/// Frames start at multiples of this size, which storage media write atomically.
 pub(super) const SECTOR: usize = 512;
-/// magic, length, number, payload checksum, header checksum.
+/// Size of the frame header: magic, length, number, payload checksum, header checksum.
 pub(super) const HEADER: usize = 24;
 const SEALED: u32 = u32::from_le_bytes(*b"SKFS");
 const PLAIN: u32 = u32::from_le_bytes(*b"SKFR");
-/// Where the encrypted part begins: behind header and salt.
+/// Offset of the encrypted part, after the header and the salt.
 const BODY: usize = HEADER + SALT_BYTES;
 
 const ENTRY: u8 = 1;
 const HARD_STATE: u8 = 2;
 const BASE: u8 = 3;
-/// What an entry costs beside its data and context.
+/// Encoded size of an entry, excluding its data and context.
 const ENTRY_OVERHEAD: usize = 1 + 1 + 8 + 8 + 4 + 4;
 
-/// The bytes that an entry takes in a frame.
+/// The encoded size of an entry in a frame.
 pub(super) fn entry_len(entry: &Entry) -> usize {
     ENTRY_OVERHEAD + entry.data.len() + entry.context.len()
 }
 
-/// The bytes on disk of a frame with this much payload.
+/// The on-disk size of a frame with `payload` bytes of payload.
 pub(super) const fn frame_len(payload: usize) -> usize {
     (HEADER + payload).next_multiple_of(SECTOR)
 }
 
-/// Whether a segment that begins with these bytes may hold frames that are not encrypted.
+/// Whether a segment that starts with `bytes` may hold unencrypted frames.
 pub(super) fn begins_plain(bytes: [u8; 4]) -> bool {
     u32::from_le_bytes(bytes) == PLAIN
 }
 
-/// What the frames of one log have in common.
+/// The checksum salt and encryption key shared by all frames of a log.
 #[derive(Clone, Debug)]
 pub(super) struct Codec {
     /// Seeds the checksums.
@@ -55,7 +54,7 @@ pub(super) struct Codec {
 }
 
 impl Codec {
-    /// What a frame says in bytes, for [`items`]; nothing if it was encrypted with another key.
+    /// Decrypts a frame's payload, for [`items`]; `None` if decryption fails.
     pub(super) fn open(&self, frame: &Frame<'_>) -> Option<Vec<u8>> {
         if !frame.sealed {
             return Some(frame.payload.to_vec());
@@ -66,16 +65,16 @@ impl Codec {
     }
 }
 
-/// Builds one frame in a buffer that is used again and again.
+/// Builds frames in a reusable buffer.
 #[derive(Debug, Default)]
 pub(super) struct FrameBuilder {
     bytes: Vec<u8>,
-    /// The key that encrypted the frame before, its salt, and that frame's number.
+    /// The salt, derived key and number of the previous frame.
     last: Option<(Salt, Sealer, u64)>,
 }
 
 impl FrameBuilder {
-    /// Begins a frame, forgetting the one before.
+    /// Starts a new frame, discarding the previous one.
     pub(super) fn start(&mut self) {
         self.bytes.clear();
         self.bytes.resize(BODY, 0);
@@ -120,7 +119,7 @@ impl FrameBuilder {
         }
     }
 
-    /// The bytes on disk of the frame as it is now.
+    /// The on-disk size that the frame would have if finished now.
     pub(super) fn frame_len(&self) -> usize {
         frame_len(self.bytes.len() - HEADER + TAG_BYTES)
     }
@@ -128,10 +127,10 @@ impl FrameBuilder {
     /// Encrypts the frame, writes its header and pads it to whole sectors.
     ///
     /// # Errors
-    /// The system has no random bytes.
+    /// The system's random number generator failed.
     pub(super) fn finish(&mut self, number: u64, codec: &Codec) -> io::Result<&[u8]> {
-        // A number that comes again, as after a write that failed, gets another key: whoever has both
-        // frames could tell what is in them.
+        // If a frame number repeats, as after a failed write, derive a new key: reusing a nonce would reveal the
+        // content of both frames.
         let last = self.last.take().filter(|(_, _, last)| number > *last);
         let (salt, sealer) = match last {
             Some((salt, sealer, _)) => (salt, sealer),
@@ -173,7 +172,7 @@ impl FrameBuilder {
         self.bytes.resize(frame_len(len), 0);
     }
 
-    /// Gives memory back after an unusually large frame.
+    /// Frees the buffer after an unusually large frame.
     pub(super) fn shrink(&mut self, capacity_max: usize) {
         if self.bytes.capacity() > capacity_max {
             self.bytes = Vec::new();
@@ -192,7 +191,7 @@ fn checksum(salt: u32, bytes: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A frame as it was written before frames were encrypted.
+/// Builds a frame in the legacy unencrypted format.
 #[cfg(test)]
 pub(super) fn plain(number: u64, salt: u32, payload: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; HEADER];
@@ -202,7 +201,7 @@ pub(super) fn plain(number: u64, salt: u32, payload: &[u8]) -> Vec<u8> {
     builder.bytes
 }
 
-/// A frame whose checksums hold.
+/// A frame whose checksums are valid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Frame<'a> {
     pub(super) number: u64,
@@ -210,7 +209,7 @@ pub(super) struct Frame<'a> {
     sealed: bool,
 }
 
-/// Reads the frame at the start of `bytes`; nothing if there is no intact one.
+/// Parses the frame at the start of `bytes`; `None` if there is no intact one.
 pub(super) fn parse(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
     let header = bytes.get(..HEADER)?;
     let mut reader = Reader(header);
@@ -228,7 +227,7 @@ pub(super) fn parse(bytes: &[u8], salt: u32) -> Option<Frame<'_>> {
     })
 }
 
-/// One thing that a frame says.
+/// One record in a frame's payload.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Item {
     Entry(Entry),
@@ -236,8 +235,8 @@ pub(super) enum Item {
     Base(Base),
 }
 
-/// Reads what a frame says; nothing if the payload is not what [`FrameBuilder`] writes, which an
-/// intact checksum makes a fault of the program and not of the disk.
+/// Parses a decrypted payload; `None` if [`FrameBuilder`] could not have written it. With a valid checksum, that
+/// indicates a software mismatch and not disk damage.
 pub(super) fn items(payload: &[u8]) -> Option<Vec<Item>> {
     let mut reader = Reader(payload);
     let mut items = Vec::new();

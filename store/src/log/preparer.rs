@@ -1,4 +1,4 @@
-//! The thread that keeps spare segments ready, so that the log's writer never waits for zeros.
+//! The thread that keeps spare segments ready, so that the log writer never waits for preallocation.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::LogView;
 use super::is_no_space;
 
-/// How long to wait after a failure: a full disk is not made emptier by asking more often.
+/// Delay before retrying after a failure, such as a full disk.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The thread begins so long after a start. The start's own syncs would wait behind its zeros.
+/// Delay before the thread starts working, so that the syncs during startup do not queue behind preallocation.
 const HEAD_START: Duration = Duration::from_millis(30);
 
-/// Makes, recycles and removes segments in the background.
+/// Creates, recycles and removes segments in the background.
 #[derive(Debug)]
 pub struct Preparer {
     view: LogView,
@@ -21,11 +21,11 @@ pub struct Preparer {
 }
 
 impl Preparer {
-    /// Starts the thread. `changed` is called after each success and each failure for lack of
-    /// space: whoever refuses or holds proposals looks at [`LogView::room`] again.
+    /// Starts the thread. `changed` is called after every attempt, so that code which refuses or delays proposals can
+    /// check [`LogView::room`] again.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread could not be spawned.
     pub fn start(view: &LogView, changed: impl Fn() + Send + 'static) -> io::Result<Self> {
         let work = view.clone();
         let body = move || run(&work, &changed);
@@ -38,7 +38,7 @@ impl Preparer {
         })
     }
 
-    /// Ends the thread and waits for it.
+    /// Stops the thread and waits for it to exit.
     pub fn stop(self) {
         self.view.pool().close();
         if self.thread.join().is_err() {
@@ -47,7 +47,7 @@ impl Preparer {
     }
 }
 
-/// Does one piece of a preparer's work, for who has no thread; whether there was any.
+/// Performs one step of the preparer's work; also usable without the thread. Returns whether a step was completed.
 pub(crate) fn prepare(view: &LogView, changed: &impl Fn()) -> bool {
     let pool = view.pool();
     match pool.prepare() {

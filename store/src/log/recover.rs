@@ -1,7 +1,7 @@
-//! Reading the whole log at start: cuts a torn tail, refuses damage, finds the spares.
+//! Scans the whole log at startup: discards a torn tail, rejects other damage and finds the spare segments.
 //!
-//! Frames are numbered without a gap, and a frame is written only after the one before it was
-//! synced. So an intact frame behind a damaged one proves that the damaged one was durable once.
+//! Frames are numbered consecutively, and a frame is written only after the previous one was synced. So an intact frame
+//! after a damaged one proves that the damaged one was once durable.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(super) const FIRST_NUMBER: u64 = 1;
 pub(super) struct Recovered {
     pub(super) tail: Tail,
     pub(super) codec: Codec,
-    /// The segment with the last frame, and where the next one goes.
+    /// The segment with the last frame, and the offset for the next frame.
     pub(super) active: Option<(Arc<Segment>, u64)>,
     pub(super) full: Vec<(Arc<Segment>, u64)>,
     pub(super) spares: VecDeque<Arc<Segment>>,
@@ -59,8 +59,8 @@ pub(super) fn recover(
     Ok(recovered)
 }
 
-/// A spare that is too short is what a crash left of making one. One from before still holds what
-/// was written to it without encryption.
+/// Removes spares that cannot be reused: short ones, left by a crash during preallocation, and legacy ones that still
+/// hold unencrypted data.
 fn drop_useless_spares(disk: &dyn Disk, dir: &Path, found: &mut Recovered) -> Result<(), LogError> {
     let spares = std::mem::take(&mut found.spares);
     let (good, useless): (VecDeque<_>, VecDeque<_>) =
@@ -80,14 +80,14 @@ fn drop_useless_spares(disk: &dyn Disk, dir: &Path, found: &mut Recovered) -> Re
 struct Scan {
     codec: Codec,
     tail: Tail,
-    /// Nothing until the first frame was found: its number may be any.
+    /// The expected number of the next frame; `None` until the first frame, whose number can be anything.
     next_number: Option<u64>,
     active: Option<(Arc<Segment>, u64)>,
     full: Vec<(Arc<Segment>, u64)>,
     active_last: u64,
-    /// Where the frame after the last one should be and is not.
+    /// The segment and offset at which the next frame was expected but not found.
     end: Option<(Arc<Segment>, u64)>,
-    /// Whether a segment without frames was read in full.
+    /// Whether a segment without frames has been read in full.
     empty_seen: bool,
     buffer: Vec<u8>,
 }
@@ -107,7 +107,7 @@ impl Scan {
         }
     }
 
-    /// Reads one segment: frames that continue the log, then anything that must not be there.
+    /// Scans one segment: reads the frames that continue the log, then checks that no later frame follows a gap.
     fn segment(&mut self, segment: &Arc<Segment>) -> Result<(), LogError> {
         let mut buffer = std::mem::take(&mut self.buffer);
         if !self.may_hold_frames(segment, &mut buffer)? {
@@ -133,9 +133,9 @@ impl Scan {
         Ok(())
     }
 
-    /// Fills the buffer with the segment, or tells from its first bytes that it is a spare: a
-    /// segment is always filled from its start. The first one that looks empty is read all the
-    /// same: a medium may return zeros for what it lost.
+    /// Reads the segment into `buffer`, or returns false if its first bytes show that it is an unused spare (segments
+    /// fill from the start). The first segment that looks empty is read anyway, because a disk may return zeros for
+    /// lost data.
     fn may_hold_frames(&self, segment: &Segment, buffer: &mut Vec<u8>) -> Result<bool, LogError> {
         let len = usize::try_from(segment.len).unwrap_or(usize::MAX);
         let read = |buffer: &mut Vec<u8>, len: usize| {
@@ -205,7 +205,7 @@ impl Scan {
         Ok(())
     }
 
-    /// Fails if an intact frame that was written later stands anywhere from `offset` on.
+    /// Fails if a later intact frame exists anywhere from `offset` on.
     fn refuse_later(
         &mut self,
         segment: &Arc<Segment>,
@@ -238,8 +238,7 @@ impl Scan {
 
     fn finish(self, segments: Vec<Arc<Segment>>) -> Result<Recovered, LogError> {
         if let Some((active, _)) = &self.active {
-            // What a killed process wrote may be in the page cache only. It counts from now on,
-            // so it must be durable from now on.
+            // Data from a killed process may exist only in the page cache. It is now part of the log, so sync it.
             let synced = active.file.sync_data();
             synced.map_err(|source| LogError::write(&active.path, source))?;
         }

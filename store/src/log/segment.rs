@@ -1,7 +1,7 @@
-//! Segments: the files of the log, written with zeros in advance and used again.
+//! Segments: the files of the log, preallocated with zeros and recycled.
 //!
-//! A spare already bears the name of the place it will have, and both are durable, so that going
-//! over to it costs the writer no metadata operation.
+//! A spare segment already has its final name, and both name and content are durable. So switching to it costs the
+//! writer no metadata operation.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,15 +12,13 @@ use std::time::Duration;
 use super::frame;
 use crate::disk::{Disk, DiskFile};
 
-/// The length of every segment but the first. Written with zeros in some 30 ms, filled in a
-/// second by a busy server.
+/// Size of every segment except the first. Preallocating one takes about 30 ms; a busy server fills one in a second.
 pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
-/// The first segment is short: a new server is ready before a full one could be written.
+/// The first segment is small, so that a new server's startup does not wait for a full-size one.
 pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
-/// Spares that are made if there are none to recycle: one to go on with and one in reserve for
-/// the time in which the disk is full.
+/// Minimum number of spare segments: one to switch to, and one in reserve for when the disk is full.
 const SPARES_MIN: usize = 2;
-/// Freed segments beyond this many spares go back to the file system.
+/// Maximum number of spare segments. Further freed segments are deleted.
 const SPARES_MAX: usize = 8;
 const SUFFIX: &str = ".log";
 
@@ -31,7 +29,7 @@ pub(super) struct Segment {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) len: u64,
-    /// Whether it may hold what was written without encryption: then it is never used again.
+    /// Whether the segment may hold unencrypted data. If so, it is never recycled.
     pub(super) plain: bool,
 }
 
@@ -41,7 +39,7 @@ impl Segment {
         let file = disk.open(&path)?;
         let len = file.len_bytes()?;
         let mut begin = [0; 4];
-        // A crash may have left a shorter one.
+        // A crash during preallocation may have left a shorter file.
         if len >= begin.len() as u64 {
             file.read_at(0, &mut begin)?;
         }
@@ -54,7 +52,7 @@ impl Segment {
         })
     }
 
-    /// Whether it can be used again once nothing in it is needed.
+    /// Whether the segment can be recycled once its entries are no longer needed.
     pub(super) fn is_spare(&self) -> bool {
         self.len == SEGMENT_BYTES && !self.plain
     }
@@ -64,12 +62,12 @@ fn path(dir: &Path, sequence: u64) -> PathBuf {
     dir.join(format!("{sequence:016x}{SUFFIX}"))
 }
 
-/// The sequence number that a file name stands for, if it is a segment's.
+/// Parses the sequence number from a segment's file name.
 pub(super) fn sequence_of(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_suffix(SUFFIX)?, 16).ok()
 }
 
-/// The segments that hold nothing that is needed.
+/// The spare and freed segments, which hold no needed entries.
 #[derive(Debug)]
 pub(super) struct Pool {
     disk: Arc<dyn Disk>,
@@ -81,13 +79,13 @@ pub(super) struct Pool {
 #[derive(Debug)]
 struct PoolState {
     spares: VecDeque<Arc<Segment>>,
-    /// Compacted segments in their order in the log. They must leave it in this order, or a crash
-    /// in between would leave a gap.
+    /// Compacted segments in log order. They must be recycled or removed in this order, or a crash could leave a gap in
+    /// the log.
     freed: VecDeque<Arc<Segment>>,
     next_sequence: u64,
-    /// Whether the directory was changed and not synced yet.
+    /// Whether the directory has changes that are not yet synced.
     unsynced: bool,
-    /// What becomes a spare once it is.
+    /// A segment that becomes a spare once the directory is synced.
     made: Option<Arc<Segment>>,
     no_space: bool,
     closed: bool,
@@ -123,33 +121,33 @@ impl Pool {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next segment, if one is ready.
+    /// Takes the next spare segment, if one is ready.
     pub(super) fn take(&self) -> Option<Arc<Segment>> {
         let spare = self.lock().spares.pop_front();
         self.changed.notify_all();
         spare
     }
 
-    /// Bytes in spares.
+    /// The total size of the spare segments.
     pub(super) fn spare_bytes(&self) -> u64 {
         self.lock().spares.iter().map(|spare| spare.len).sum()
     }
 
-    /// Whether the last attempt to make a spare failed for lack of space.
+    /// Whether the last attempt to create a spare failed for lack of space.
     pub(super) fn no_space(&self) -> bool {
         self.lock().no_space
     }
 
-    /// Takes segments whose entries are compacted, oldest first.
+    /// Adds compacted segments to the pool, oldest first.
     pub(super) fn free(&self, segments: impl IntoIterator<Item = Arc<Segment>>) {
         self.lock().freed.extend(segments);
         self.changed.notify_all();
     }
 
-    /// Does one piece of work: turns a freed segment into a spare, or removes it, or writes a new
-    /// one. Tells whether there was anything to do. Only one thread may call this.
+    /// Performs one step: recycles or removes a freed segment, or creates a new spare. Returns whether there was any
+    /// work. Only one thread may call this.
     ///
-    /// What failed in the middle is finished by the next call.
+    /// If a step fails halfway, the next call completes it.
     pub(super) fn prepare(&self) -> io::Result<bool> {
         if !self.lock().unsynced && !self.change()? {
             return Ok(false);
@@ -165,8 +163,8 @@ impl Pool {
         Ok(true)
     }
 
-    /// Changes the directory, if there is anything to do. A number that was tried is not used again:
-    /// its file may be there all the same.
+    /// Renames, removes or creates one segment file; returns false if nothing is needed. A sequence number is never
+    /// reused after a failure, because its file may exist anyway.
     fn change(&self) -> io::Result<bool> {
         let (freed, spares) = {
             let state = self.lock();
@@ -200,7 +198,7 @@ impl Pool {
         Ok(true)
     }
 
-    /// Makes the first segment of a new log.
+    /// Creates the first segment of a new log.
     pub(super) fn create_first(&self) -> io::Result<Arc<Segment>> {
         let segment = Arc::new(self.create(FIRST_SEGMENT_BYTES)?);
         self.disk.sync_dir(&self.dir)?;
@@ -227,13 +225,13 @@ impl Pool {
         sequence
     }
 
-    /// Notes that the disk is full; proposals are refused until a spare could be made again.
+    /// Records that the disk is full. Proposals are refused until a spare can be created again.
     pub(super) fn set_no_space(&self) {
         self.lock().no_space = true;
         self.changed.notify_all();
     }
 
-    /// Waits until there may be work for [`Pool::prepare`]; false when the pool was closed.
+    /// Waits until there may be work for [`Pool::prepare`]. Returns false once the pool is closed.
     pub(super) fn wait_for_work(&self) -> bool {
         let state = self.lock();
         let idle = |state: &mut PoolState| {
@@ -244,7 +242,7 @@ impl Pool {
         !state.unwrap_or_else(PoisonError::into_inner).closed
     }
 
-    /// Waits at most `limit`, less if the pool is closed; false if it was.
+    /// Sleeps for `limit` or until the pool is closed. Returns false if it is closed.
     pub(super) fn pause(&self, limit: Duration) -> bool {
         let state = self.lock();
         let waited = self
@@ -260,7 +258,7 @@ impl Pool {
         drop(self.changed.wait_timeout_while(state, limit, lacking));
     }
 
-    /// Ends all waiting, for good.
+    /// Closes the pool permanently and wakes all waiters.
     pub(super) fn close(&self) {
         self.lock().closed = true;
         self.changed.notify_all();

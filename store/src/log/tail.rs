@@ -1,8 +1,8 @@
-//! What is known of the log without reading it: where it begins and ends, the term of each entry,
-//! where each one stands on disk, and the newest entries themselves.
+//! The in-memory index of the log: its first and last index, each entry's term and disk location, and a cache of the
+//! newest entries.
 //!
-//! Shared between the raft thread, which appends and reads, and the log's writer, which tells what
-//! has become durable. Plain memory: nobody waits for the disk while holding it.
+//! Shared between the Raft thread, which appends and reads, and the log writer, which reports what is durable. No disk
+//! I/O ever happens while its lock is held.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,12 +12,11 @@ use raft::eraftpb::{Entry, HardState};
 use super::segment::Segment;
 use super::{Base, frame};
 
-/// Entries kept in memory once they are durable and applied, for peers that lag a little. Small,
-/// since an idle server pays for it.
+/// Size limit for cached entries that are already durable and applied, kept for slightly lagging peers. Small, because
+/// an idle server holds this memory too.
 const CACHE_BYTES_MAX: usize = 2 << 20;
 
-/// Where a frame with entries stands; it is good for the entries from `first` up to the next
-/// place's `first`.
+/// The disk location of a frame. It is valid for the entries from `first` up to the next location's `first`.
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) first: u64,
@@ -26,15 +25,15 @@ pub(super) struct Place {
     pub(super) len: u32,
 }
 
-/// Where to find a run of entries.
+/// The result of looking up a range of entries.
 #[derive(Debug)]
 pub(super) enum Found {
     Here(Vec<Entry>),
-    /// To be read from the first of each pair on, up to the second.
+    /// Frames to read from disk, each with the exclusive end index of the entries wanted from it.
     OnDisk(Vec<(Place, u64)>),
 }
 
-/// Why entries cannot be had.
+/// Why the requested entries are not available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Absent {
     Compacted,
@@ -46,10 +45,10 @@ pub(super) struct Tail {
     pub(super) base: Base,
     pub(super) hard_state: HardState,
     last: u64,
-    /// The first index of each run of entries of one term.
+    /// (first index, term) for each run of entries with the same term.
     terms: VecDeque<(u64, u64)>,
     places: VecDeque<Place>,
-    /// The newest entries, without a gap up to `last`.
+    /// The newest entries, consecutive up to `last`.
     cache: VecDeque<Entry>,
     cache_bytes: usize,
     durable: u64,
@@ -80,12 +79,12 @@ impl Tail {
         run.map(|(_, term)| *term).ok_or(Absent::Unavailable)
     }
 
-    /// Starts the log anew behind `base`, keeping the entries after it if they continue it.
+    /// Moves the start of the log to just after `base`. Later entries are kept only if they continue `base`.
     pub(super) fn rebase(&mut self, base: Base) {
         if base.index < self.base.index {
             return;
         }
-        // While the log is read at start, entries before the new base may be gone already.
+        // During the scan at startup, the entry at the new base may already be gone.
         let term = self.term(base.index).unwrap_or(base.term);
         let continued = base.index <= self.last && term == base.term;
         let first = base.index + 1;
@@ -113,7 +112,7 @@ impl Tail {
         }
     }
 
-    /// Forgets the entries from `index` on.
+    /// Drops the entries from `index` on.
     fn truncate(&mut self, index: u64) {
         while self.terms.back().is_some_and(|(first, _)| *first >= index) {
             self.terms.pop_back();
@@ -130,7 +129,7 @@ impl Tail {
         self.durable = self.durable.min(self.last);
     }
 
-    /// Notes the index and term of a new last entry; whatever stood there and behind is gone.
+    /// Records the index and term of a new last entry, dropping any existing entries from that index on.
     pub(super) fn note(&mut self, index: u64, term: u64) {
         if index <= self.last {
             self.truncate(index);
@@ -150,7 +149,7 @@ impl Tail {
         }
     }
 
-    /// Notes where entries have become durable.
+    /// Records the disk location of entries that have become durable.
     pub(super) fn placed(&mut self, place: Place, last: u64, last_term: u64) {
         while self
             .places
@@ -160,14 +159,14 @@ impl Tail {
             self.places.pop_back();
         }
         self.places.push_back(place);
-        // Entries that were replaced in the meantime are durable in vain.
+        // Do not advance `durable` if the entries were overwritten in the meantime.
         if self.term(last) == Ok(last_term) {
             self.durable = self.durable.max(last);
         }
         self.evict();
     }
 
-    /// Notes how far the entries were applied.
+    /// Records the applied index.
     pub(super) fn applied(&mut self, index: u64) {
         self.applied = self.applied.max(index);
         self.evict();
@@ -191,8 +190,7 @@ impl Tail {
         }
     }
 
-    /// Finds the entries from `low` up to `high`, not including it: some from the first on, at
-    /// most `bytes_max` of them but at least one.
+    /// Locates a prefix of the entries `low..high`: about `bytes_max` bytes of them, but at least one entry.
     pub(super) fn find(&self, low: u64, high: u64, bytes_max: u64) -> Result<Found, Absent> {
         if low < self.first() {
             return Err(Absent::Compacted);

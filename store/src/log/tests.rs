@@ -201,10 +201,7 @@ fn damage_in_the_middle_is_refused_with_the_way_out() {
         "{err:?}"
     );
     let text = err.to_string();
-    assert!(
-        text.contains("acknowledged writes may be missing"),
-        "{text}"
-    );
+    assert!(text.contains("Acknowledged writes may be lost"), "{text}");
     assert!(text.contains("skiff cluster recover"), "{text}");
 }
 

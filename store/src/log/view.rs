@@ -1,4 +1,4 @@
-//! What raft and the rest of the store read of the log, while its writer writes.
+//! Read access to the log for Raft and the rest of the store, concurrent with the writer.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,19 +29,18 @@ struct Shared {
     snapshots: OnceLock<Arc<dyn Snapshots>>,
 }
 
-/// Who has states for members that are too far behind for the log.
+/// Provides snapshots for members that need entries which the log no longer has.
 pub trait Snapshots: Send + Sync + fmt::Debug {
-    /// Keeps a state at `index` or later for being sent and tells where it stands; nothing if
-    /// there is none yet.
+    /// Retains a state at `index` or later for sending, and returns its position. `None` if there is no such state yet.
     fn promise(&self, index: u64) -> Option<Mark>;
 }
 
-/// How much can still be appended without asking the file system for space.
+/// How much can be appended without allocating more disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Room {
-    /// Bytes in segments that are ready.
+    /// Free bytes in the active and spare segments.
     pub bytes: u64,
-    /// Whether more cannot be had, because the disk is full.
+    /// Whether the disk is full, so that no more segments can be allocated.
     pub no_space: bool,
 }
 
@@ -84,7 +83,7 @@ impl LogView {
         self.tail().placed(place, last, last_term);
     }
 
-    /// What can be appended now.
+    /// The preallocated space that is available now.
     #[must_use]
     pub fn room(&self) -> Room {
         let bytes = self.shared.active_room.load(Ordering::Acquire) + self.pool().spare_bytes();
@@ -101,7 +100,7 @@ impl LogView {
         room.no_space && room.bytes < super::segment::FIRST_SEGMENT_BYTES
     }
 
-    /// Where the log begins.
+    /// The start of the log.
     #[must_use]
     pub fn base(&self) -> Base {
         self.tail().base.clone()
@@ -113,8 +112,7 @@ impl LogView {
         self.tail().last()
     }
 
-    /// The hard state as raft knows it, durable or not. Its commit index never lies behind the
-    /// end of the log.
+    /// Raft's current hard state, durable or not. Its commit index is clamped to the log's range.
     #[must_use]
     pub fn hard_state(&self) -> HardState {
         let tail = self.tail();
@@ -123,7 +121,7 @@ impl LogView {
         state
     }
 
-    /// Tells raft to start from an applied state that is newer than the beginning of the log.
+    /// Makes Raft start from an applied state that is newer than the start of the log.
     pub fn start_at(&self, applied: u64, conf_state: ConfState) {
         *self
             .shared
@@ -133,23 +131,22 @@ impl LogView {
         self.applied(applied);
     }
 
-    /// Tells where snapshots come from; there are none before, and only the first word counts.
+    /// Sets the snapshot provider. There are no snapshots until then, and later calls are ignored.
     pub fn set_snapshots(&self, snapshots: Arc<dyn Snapshots>) {
         self.shared.snapshots.get_or_init(|| snapshots);
     }
 
-    /// Takes in entries that are on their way to the disk; raft reads them from now on.
+    /// Adds entries that are not yet durable, so that Raft can read them while they are being written.
     pub fn append(&self, entries: &[Entry]) {
         self.tail().append(entries);
     }
 
-    /// Notes how far the entries were applied: older ones need not stay in memory.
+    /// Records the applied index, so that older entries can be evicted from the cache.
     pub fn applied(&self, index: u64) {
         self.tail().applied(index);
     }
 
-    /// Reads entries from `low` up to `high`, not including it: some from the first on, about
-    /// `bytes_max` of them but at least one.
+    /// Reads a prefix of the entries `low..high`: about `bytes_max` bytes of them, but at least one entry.
     fn read(&self, low: u64, high: u64, bytes_max: u64) -> Result<Vec<Entry>, StorageError> {
         let found = self
             .tail()
@@ -169,7 +166,7 @@ impl LogView {
                             .filter(|e| low <= e.index && e.index < end),
                     );
                 }
-                // The segment may have been freed and written anew since we looked.
+                // The segment may have been recycled and overwritten since the lookup.
                 Err(_) if low < self.tail().first() => return Err(StorageError::Compacted),
                 Err(err) => return Err(StorageError::Other(Box::new(err))),
             }
@@ -218,7 +215,7 @@ impl Storage for LogView {
         let Some((applied, conf_state)) = start else {
             return Ok(RaftState::new(hard_state, self.base().conf_state));
         };
-        // What was applied was committed, even if that was not written down yet.
+        // Applied entries were committed, even if that commit index was not yet persisted.
         hard_state.commit = hard_state.commit.max(applied);
         Ok(RaftState::new(hard_state, conf_state))
     }
@@ -252,7 +249,7 @@ impl Storage for LogView {
             .get()
             .and_then(|all| all.promise(index));
         let mark = promised.ok_or(StorageError::SnapshotTemporarilyUnavailable)?;
-        // The state itself goes another way: raft only has to know where it stands.
+        // The state is transferred separately; Raft only needs its position.
         let mut snapshot = Snapshot::default();
         let meta = snapshot.mut_metadata();
         (meta.index, meta.term) = (mark.index, mark.term);

@@ -1,5 +1,5 @@
-//! Formats of commands and snapshots: which one the cluster writes, so that servers of different
-//! versions can run side by side while a cluster is upgraded. Pure.
+//! Determines the command and snapshot format that the cluster writes, so that servers of different versions can run
+//! side by side during an upgrade. Does no I/O.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,17 +10,17 @@ pub const FORMAT: u16 = skiff_engine::FORMAT;
 /// The oldest format that this version still reads and writes.
 pub const FORMAT_OLDEST: u16 = 1;
 
-/// The formats that a server reads and writes.
+/// The range of formats that a server reads and writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Formats {
-    /// From this one on.
+    /// The oldest supported format.
     pub oldest: u16,
-    /// Up to this one.
+    /// The newest supported format.
     pub newest: u16,
 }
 
-/// What this version reads and writes.
+/// The range that this version supports.
 impl Default for Formats {
     fn default() -> Self {
         Self {
@@ -30,37 +30,35 @@ impl Default for Formats {
     }
 }
 
-/// The format that the cluster writes: the newest that all its servers understand. The store refuses
-/// to propose what is newer.
+/// The format that the cluster writes: the newest that all its servers support. The store refuses proposals that need a
+/// newer one.
 #[must_use]
 pub fn write_format(members: &Members) -> u16 {
-    // A server that says nothing is of the first version.
+    // A member without a recorded format supports only format 1.
     let newest = members.values().map(|member| member.format.max(1));
     newest.min().unwrap_or(FORMAT)
 }
 
-/// Whether a server with these formats can live in the cluster.
+/// Checks that a server that supports `formats` can be a member of the cluster.
 ///
 /// # Errors
-/// What to do about it, in words.
+/// A message that says which servers to upgrade.
 pub fn check(members: &Members, formats: Formats) -> Result<(), String> {
     let written = write_format(members);
     let Formats { oldest, newest } = formats;
     if oldest > newest {
-        return Err(format!(
-            "formats {oldest} to {newest} are no range of formats"
-        ));
+        return Err(format!("invalid range of formats: {oldest} to {newest}"));
     }
     if newest < written {
         return Err(format!(
-            "this server understands formats up to {newest} and the cluster writes {written}; \
-             upgrade it to the version of the other servers"
+            "this server supports formats up to {newest}, but the cluster writes format {written}; \
+                 upgrade it to the version of the other servers"
         ));
     }
     if oldest > written {
         return Err(format!(
-            "this server understands formats from {oldest} on and the cluster writes {written}; \
-             upgrade the other servers first"
+            "this server requires format {oldest} or newer, but the cluster writes format {written}; \
+                 upgrade the other servers first"
         ));
     }
     Ok(())
@@ -131,7 +129,7 @@ mod tests {
                 (2, 3),
                 Some("upgrade the other servers first"),
             ),
-            ("nonsense", &[1], (3, 2), Some("no range")),
+            ("nonsense", &[1], (3, 2), Some("invalid range")),
         ];
         for (name, formats, (oldest, newest), expected) in cases {
             let refused = check(&cluster(formats), Formats { oldest, newest }).err();

@@ -1,15 +1,16 @@
-//! How much may be under way between `propose` and its answer: beyond it, callers are told to come
-//! back later instead of piling up in memory.
+//! Backpressure: limits the proposals in flight between `propose` and its result. Beyond the limit, callers are told to
+//! retry later instead of queuing in memory.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Commands under way. At 10,000 a second a full queue is waited out in less than half a second.
+/// Maximum number of commands in flight. At 10,000 per second, a full queue drains in under half a second.
 const COMMANDS_MAX: usize = 4096;
-/// Bytes of commands under way; above the largest single proposal, so that each can be admitted.
+/// Maximum total size of the commands in flight. Larger than the largest single proposal, so that any proposal can be
+/// admitted.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Counts what is under way. Clones count together.
+/// Counts the commands and bytes in flight. Clones share the counters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Admission {
     used: Arc<Used>,
@@ -21,7 +22,7 @@ struct Used {
     bytes: AtomicUsize,
 }
 
-/// The right of one command to be under way; ends when dropped.
+/// One command's share of the in-flight limits, released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     used: Arc<Used>,
@@ -29,7 +30,7 @@ pub(crate) struct Permit {
 }
 
 impl Admission {
-    /// A permit for a command of so many bytes, if there is room.
+    /// Acquires a permit for a command of `bytes` bytes; `None` if a limit would be exceeded.
     pub(crate) fn admit(&self, bytes: usize) -> Option<Permit> {
         let commands = self.used.commands.fetch_add(1, Ordering::Relaxed);
         let before = self.used.bytes.fetch_add(bytes, Ordering::Relaxed);

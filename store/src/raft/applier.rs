@@ -1,6 +1,6 @@
-//! The thread that owns the state: applies committed entries in order, shows the result, tells
-//! watchers, then answers proposers. The order of these is a promise: whoever has an answer finds
-//! it in the state.
+//! The thread that owns the state. It applies committed entries in order, publishes the new state, notifies watchers,
+//! and only then replies to proposers. This order guarantees that a proposer who has a reply finds its write in the
+//! state.
 
 use std::io;
 use std::sync::Arc;
@@ -17,30 +17,29 @@ use super::{Inbox, OnFatal, Permit, Shared, spawn_vital, unpack};
 use crate::snapshot::StateAt;
 use crate::store::{News, OnApplied, ProposeError};
 
-/// After a checkpoint was put off or failed, this much more is applied before the next attempt.
+/// After a postponed or failed checkpoint, this many more bytes of entries are applied before the next attempt.
 const RETRY_BYTES: u64 = 8 << 20;
-/// Bytes of entries that come in for each byte of the last checkpoint before the next is taken: a
-/// database takes about twice what it holds, so no more goes to checkpoints than goes to the log.
+/// Bytes of entries applied, per byte of the last checkpoint, before the next checkpoint. A sled database takes about
+/// twice its data size, so checkpoints cause no more disk writes than the log.
 const BYTES_PER_BYTE: u64 = 2;
-/// An orderly stop takes a checkpoint if at least this much would have to be replayed: less is
-/// replayed in a fraction of a second, and stopping should not take longer than that either.
+/// A graceful shutdown takes a checkpoint only if at least this much would otherwise be replayed. Less replays in a
+/// fraction of a second, which is not worth a slower shutdown.
 const WORTH_A_CHECKPOINT_BYTES: u64 = 32 << 20;
 
-/// The applier and what it is connected to.
+/// The applier's state and its channels to the other threads.
 pub(crate) struct Applier {
     pub(crate) at: StateAt,
     pub(crate) decided: Receiver<Vec<Decided>>,
     pub(crate) shared: Arc<Shared>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) keeper: SyncSender<Task>,
-    /// Bytes of entries between checkpoints, at least.
+    /// Minimum bytes of entries between checkpoints.
     pub(crate) checkpoint_bytes: u64,
-    /// How the last one went: the next one waits for [`BYTES_PER_BYTE`] times what that one holds.
+    /// Result of the last checkpoint. The next one is due after [`BYTES_PER_BYTE`] times its size.
     pub(crate) kept: Arc<Kept>,
-    /// Bytes of entries since the last one.
+    /// Bytes of entries applied since the last checkpoint.
     pub(crate) bytes: u64,
-    /// The index from which on nothing is needed that lies on the disk without encryption, if
-    /// anything does.
+    /// If legacy unencrypted data is on disk: the applied index from which a checkpoint can replace it all.
     pub(crate) plain_until: Option<u64>,
     pub(crate) on_applied: OnApplied,
     pub(crate) fatal: OnFatal,
@@ -53,10 +52,10 @@ type Answer = (
 );
 
 impl Applier {
-    /// Starts the thread. It ends when the sender of committed entries is gone and all are applied.
+    /// Starts the thread. It exits once the channel of committed entries is closed and drained.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread could not be spawned.
     pub(crate) fn start(mut self) -> io::Result<JoinHandle<()>> {
         let fatal = self.fatal.clone();
         spawn_vital("apply", &fatal, move || {
@@ -68,17 +67,16 @@ impl Applier {
                 }
             }
             if self.bytes >= WORTH_A_CHECKPOINT_BYTES {
-                // The keeper works off what it has before it ends; the thread that stops us joins
-                // it.
+                // The checkpoint thread finishes its queued tasks before it exits, and shutdown joins it.
                 drop(self.keeper.send(Task::Keep(self.at.clone())));
             }
         })
     }
 
-    /// Applies what there is, without waiting for more; whether there was anything.
+    /// Applies the queued entries without blocking. Returns whether there were any.
     ///
     /// # Errors
-    /// Why this member's state can no longer be trusted.
+    /// The reason why this member's state can no longer be trusted.
     pub(crate) fn step(&mut self) -> Result<bool, String> {
         match self.decided.try_recv() {
             Ok(decided) => self.work(decided).map(|()| true),
@@ -118,7 +116,7 @@ impl Applier {
             .set_applied(self.at.mark.index, self.at.mark.term);
         for (reply, outcomes, permit) in answers {
             drop(permit);
-            // Whoever asked may have gone away.
+            // The proposer may no longer be waiting.
             drop(reply.send(Ok(outcomes)));
         }
         if self.kept.take_failure() {
@@ -131,22 +129,22 @@ impl Applier {
         Ok(())
     }
 
-    /// Has what lies on the disk without encryption replaced, once, as soon as that is possible.
+    /// Requests, once and as early as possible, the checkpoints that replace legacy unencrypted data.
     pub(crate) fn renew_if_due(&mut self) {
         let index = self.at.mark.index;
         let due = self.plain_until.is_some_and(|until| until <= index) && index > 0;
-        // A busy keeper is asked again behind the next entries.
+        // If the checkpoint thread is busy, try again after the next entries.
         if due && self.keeper.try_send(Task::Renew(self.at.clone())).is_ok() {
             self.plain_until = None;
             self.bytes = 0;
         }
     }
 
-    /// Takes the state of a snapshot, which is durable already, instead of what was applied here.
+    /// Replaces the applied state with a snapshot, which is already durable.
     fn restore(&mut self, snapshot: StateAt) {
         tracing::info!(
             index = snapshot.mark.index,
-            "took the state from a snapshot"
+            "restored the state from a snapshot"
         );
         self.at = snapshot;
         self.bytes = 0;
@@ -165,7 +163,7 @@ impl Applier {
     ) -> Result<(), String> {
         if entry.index != self.at.mark.index + 1 {
             return Err(format!(
-                "entry {} came after entry {}",
+                "entry {} does not directly follow the last applied entry {}",
                 entry.index, self.at.mark.index
             ));
         }
@@ -190,7 +188,8 @@ impl Applier {
             return Ok(());
         }
         let unreadable = |why: &str| format!("entry {} cannot be applied: {why}", entry.index);
-        let commands = unpack(&entry.data).ok_or_else(|| unreadable("it is not commands"))?;
+        let commands =
+            unpack(&entry.data).ok_or_else(|| unreadable("its data is not a list of commands"))?;
         for command in commands {
             let command = Command::decode(command).map_err(|err| unreadable(&err.to_string()))?;
             changes.extend(self.at.state.apply(&command).changes);
@@ -198,7 +197,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Bytes of entries between this checkpoint and the next.
+    /// Bytes of entries to apply between two checkpoints.
     fn distance(&self) -> u64 {
         self.checkpoint_bytes
             .max(self.kept.bytes().saturating_mul(BYTES_PER_BYTE))
@@ -211,7 +210,7 @@ impl Applier {
     fn take_checkpoint(&mut self) {
         match self.keeper.try_send(Task::Keep(self.at.clone())) {
             Ok(()) => self.bytes = 0,
-            // The last one is still being written.
+            // The previous checkpoint is still being written.
             Err(_) => self.try_again_soon(),
         }
     }

@@ -1,4 +1,4 @@
-//! The thread that owns raft. It never waits for anything but its inbox and its clock.
+//! The thread that owns the Raft node. It blocks only on its inbox and its tick timer.
 
 mod disk_watch;
 
@@ -20,22 +20,21 @@ use super::{Job, OnFatal, Outbound, Shared, spawn_vital};
 use crate::log::LogView;
 use crate::store::{ChangeError, ProposeError};
 
-/// Log space that proposals leave to what must be written even on a full disk: hard states and the
-/// heads of segments.
+/// Log space that proposals may not use. It is reserved for what must be written even on a full disk: hard states and
+/// segment headers.
 const LOG_RESERVE_BYTES: u64 = 256 << 10;
-/// Entries from peers are dropped while this much is on its way to the disk; raft sends again.
+/// Append messages from peers are dropped while more than this many bytes await the disk. Raft resends them.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
-/// The same while this much waits to be applied.
+/// Append messages are also dropped while more than this many bytes wait to be applied.
 const UNAPPLIED_BYTES_MAX: u64 = 64 << 20;
-/// After a pause of the process, time is made up for at most this many ticks: a burst of them would
-/// look like a silent leader.
+/// Maximum number of ticks caught up after a pause of the process. A longer burst would look like a leader timeout.
 const TICKS_IN_A_ROW: u32 = 4;
-/// A member that has known no leader for so long is cut off: an election takes a second or two.
+/// A member that has had no leader for this long counts as cut off. A normal election takes a second or two.
 const CUT_OFF: Duration = Duration::from_secs(4);
-/// How long a stopping server works on what was proposed before.
+/// How long a stopping server keeps processing earlier proposals.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// The driver and what it is connected to.
+/// The Raft node and its channels to the other threads.
 pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) view: LogView,
@@ -45,24 +44,24 @@ pub(crate) struct Driver {
     pub(crate) writer: Sender<Job>,
     pub(crate) applier: Sender<Vec<Decided>>,
     pub(crate) fatal: OnFatal,
-    /// A number that this member has in no other life.
+    /// A number that is unique to this run of this member.
     pub(crate) life: u64,
     pub(crate) tick: Duration,
 }
 
-/// A driver at work.
+/// The state of a running driver.
 pub(super) struct Running {
     driver: Driver,
     reads: Reads,
     waiting: VecDeque<Proposal>,
-    /// The change of members that is under way, in the term in which it was proposed.
+    /// The membership change in progress, and the term in which it was proposed.
     changing: Option<(ChangeRequest, Option<u64>)>,
     next_tick: Instant,
-    /// When a leader was known last.
+    /// The last time at which a leader was known.
     led_at: Instant,
     disk: DiskWatch,
     stop_at: Option<Instant>,
-    /// The writer or the applier is gone: it has reported why.
+    /// The writer or the applier has failed and has already reported the error.
     broken: bool,
 }
 
@@ -70,14 +69,14 @@ impl Driver {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread could not be spawned.
     pub(crate) fn start(self) -> io::Result<JoinHandle<()>> {
         let fatal = self.fatal.clone();
         let running = self.begin(Instant::now());
         spawn_vital("raft", &fatal, move || running.run())
     }
 
-    /// A driver that is stepped by hand.
+    /// Starts the driver without a thread; the caller steps it.
     pub(super) fn begin(self, now: Instant) -> Running {
         let reads = Reads::new(self.node.member(), self.life);
         let next_tick = now + self.tick;
@@ -111,13 +110,13 @@ impl Running {
         self.driver.shared.end();
     }
 
-    /// Does what there is to do, without waiting for anything.
+    /// Processes the pending input without blocking.
     pub(super) fn step(&mut self, now: Instant) {
         let mail = self.driver.inbox.take(self.wants_proposals());
         self.pass(mail, now);
     }
 
-    /// When raft's clock has to be moved on.
+    /// When the next Raft tick is due.
     pub(super) const fn next_tick(&self) -> Instant {
         self.next_tick
     }
@@ -125,7 +124,7 @@ impl Running {
     fn pass(&mut self, mail: Mail, now: Instant) {
         self.take(mail, now);
         if self.wants_proposals() {
-            // What was just made durable or confirmed has made room for them.
+            // Newly durable or committed entries may have freed capacity for more proposals.
             self.waiting.extend(self.driver.inbox.take_proposals());
         }
         self.tick(now);
@@ -175,20 +174,20 @@ impl Running {
             || node.unapplied_bytes() > UNAPPLIED_BYTES_MAX
             || self.driver.view.is_exhausted();
         for message in mail.messages {
-            // Other messages have entries as well, which never come to the log.
+            // Only appends are dropped: the entries in other message types never reach the log.
             if !full || message.get_msg_type() != MessageType::MsgAppend {
                 node.step(message);
             }
         }
         for (message, snapshot) in mail.snapshots {
             self.driver.node.step_snapshot(message, snapshot);
-            // Raft's word about one snapshot is heard before it gets another.
+            // Process Raft's decision on this snapshot before passing it the next.
             self.take_turns();
         }
         let node = &mut self.driver.node;
         mail.reports.into_iter().for_each(|one| node.report(one));
         for TransferRequest { to, reply } in mail.transfers {
-            // Whoever asked may have gone away; the same below.
+            // The requester may no longer be waiting.
             drop(reply.send(node.transfer(to)));
         }
         self.reads.add(mail.reads, now);
@@ -209,7 +208,7 @@ impl Running {
         }
     }
 
-    /// Answers a change of members once it is in force, or nobody knows whether it ever will be.
+    /// Replies to the pending membership change once it has taken effect, or once its outcome can no longer be known.
     fn answer_change(&mut self) {
         let node = &self.driver.node;
         let Some((request, term)) = &self.changing else {
@@ -241,7 +240,7 @@ impl Running {
         }
     }
 
-    /// Hands the leadership over when the disk does not write or is full.
+    /// Transfers leadership if the disk is stalled or full.
     fn leave_a_bad_disk(&mut self, now: Instant) {
         let node = &mut self.driver.node;
         let is_full = self.driver.view.room().no_space;
@@ -251,20 +250,20 @@ impl Running {
         };
         let to = match trouble {
             Trouble::Stuck => None,
-            // The furthest one may be as full; so each asks the next.
+            // The most up-to-date voter may be full too, so rotate through the voters in order.
             Trouble::Full => node.next_voter(),
         };
         if let Ok(to) = node.transfer(to) {
             tracing::warn!(
                 to,
                 ?trouble,
-                "the disk is in trouble; another server is to lead"
+                "the disk is stalled or full; transferring leadership to another server"
             );
         }
         self.disk.left(trouble, now);
     }
 
-    /// Proposes what waits, as far as the log is sure to have space for it.
+    /// Proposes as many waiting commands as are certain to fit in the preallocated log space.
     fn propose(&mut self) {
         let node = &mut self.driver.node;
         if self.waiting.is_empty() {
@@ -284,7 +283,7 @@ impl Running {
         let mut unwritten = node.unwritten_bytes();
         let fitting = self.waiting.iter().take_while(|one| {
             unwritten += one.bytes.len() as u64;
-            // At the end of a segment as much may be wasted as is written.
+            // Count each byte twice: a frame that does not fit wastes up to its own size at the end of a segment.
             2 * unwritten + LOG_RESERVE_BYTES <= room.bytes
         });
         let fitting = fitting.count();

@@ -1,7 +1,7 @@
-//! The only way to the driver: everything that others want of raft, taken all at once.
+//! The driver's inbox. All input for Raft arrives here, and the driver takes it all at once.
 //!
-//! The driver is woken only for what it can use: while it can't take proposals, they gather without
-//! waking it, and go together in the next append.
+//! The driver is woken only for input that it can use. While it cannot accept proposals, they accumulate without waking
+//! it and then go into one append.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -15,84 +15,84 @@ use super::reads::ReadRequest;
 use crate::snapshot::StateAt;
 use crate::store::{ChangeError, MemberChange, ProposeError, TransferError};
 
-/// Messages from peers that wait; more are dropped, as on a bad network.
+/// Maximum number of queued peer messages. Further ones are dropped, as on a lossy network.
 const MESSAGES_MAX: usize = 4096;
-/// Bytes of entries in messages that wait.
+/// Maximum total size of the entries in queued messages.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// A command on its way into the log.
+/// A command waiting to be appended to the log.
 #[derive(Debug)]
 pub(crate) struct Proposal {
-    /// Kept decoded for the applier.
+    /// The decoded command, kept for the applier.
     pub(crate) command: Command,
-    /// Its encoding.
+    /// The encoded command.
     pub(crate) bytes: Vec<u8>,
-    /// The one term in which it may come into the log.
+    /// If set, the only term in which the command may be appended.
     pub(crate) only_in: Option<u64>,
     pub(crate) reply: oneshot::Sender<Result<Vec<Outcome>, ProposeError>>,
     pub(crate) permit: Permit,
 }
 
 impl Proposal {
-    /// Answers that it failed.
+    /// Replies to the proposer with an error.
     pub(crate) fn fail(self, why: ProposeError) {
-        // Whoever asked may have gone away; nobody else is to be told.
+        // The proposer may no longer be waiting.
         drop(self.reply.send(Err(why)));
     }
 }
 
-/// What the transport has to say about another member.
+/// A report from the transport about another member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Report {
-    /// It cannot be reached.
+    /// The member is unreachable.
     Unreachable(u64),
-    /// The snapshot for it arrived, or never will.
+    /// The snapshot transfer to the member has succeeded or failed.
     Snapshot { member: u64, arrived: bool },
 }
 
-/// A change of members that is asked for; answered when it is in force.
+/// A request for a membership change. The reply is sent when the change has taken effect.
 #[derive(Debug)]
 pub(crate) struct ChangeRequest {
     pub(crate) change: MemberChange,
     pub(crate) reply: oneshot::Sender<Result<(), ChangeError>>,
 }
 
-/// Asks for another leader; answered with who was asked to take over.
+/// A request for a leadership transfer. The reply is the id of the chosen successor.
 #[derive(Debug)]
 pub(crate) struct TransferRequest {
     pub(crate) to: Option<u64>,
     pub(crate) reply: oneshot::Sender<Result<u64, TransferError>>,
 }
 
-/// What has gathered.
+/// The input that has accumulated for the driver.
 #[derive(Debug, Default)]
 pub(super) struct Mail {
     pub(super) proposals: Vec<Proposal>,
     pub(super) messages: Vec<Message>,
     message_bytes: usize,
-    /// Snapshots whose state is durable, with the messages that announced them.
+    /// Snapshots that are already durable, with the Raft messages that announced them.
     pub(super) snapshots: Vec<(Message, StateAt)>,
     pub(super) reports: Vec<Report>,
     pub(super) changes: Vec<ChangeRequest>,
     pub(super) transfers: Vec<TransferRequest>,
     pub(super) reads: Vec<ReadRequest>,
-    /// The newest ready that became durable.
+    /// The number of the newest Raft `Ready` that has become durable.
     pub(super) durable: Option<u64>,
     pub(super) stopping: bool,
-    /// Another thread of the store is gone and has said why.
+    /// Another thread of the store has failed and has already reported the error.
     pub(super) broken: bool,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
     mail: Mail,
-    /// Something happened that needs no further word: entries were applied, space was found.
+    /// Set to wake the driver, for example because entries were applied or disk space was freed.
     nudged: bool,
     taking_proposals: bool,
     closed: bool,
 }
 
-/// Where mail gathers.
+/// The driver's input queue, shared with the other threads.
 #[derive(Debug, Default)]
 pub(crate) struct Inbox {
     inner: Mutex<Slot>,
@@ -104,7 +104,7 @@ impl Inbox {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Hands in proposals that belong together.
+    /// Queues a group of proposals atomically.
     pub(crate) fn propose(&self, proposals: Vec<Proposal>) {
         let mut inner = self.lock();
         if inner.closed || inner.mail.stopping {
@@ -115,7 +115,7 @@ impl Inbox {
             return;
         }
         inner.mail.proposals.extend(proposals);
-        // One wake-up is enough, and a driver that is woken under the lock would wait for it.
+        // One wake-up is enough. Notify after unlocking, or the driver would wake only to wait for the lock.
         let wakes = std::mem::take(&mut inner.taking_proposals);
         drop(inner);
         if wakes {
@@ -123,7 +123,7 @@ impl Inbox {
         }
     }
 
-    /// Hands in a message from a peer.
+    /// Queues a message from a peer, or drops it if the queue is full.
     pub(crate) fn message(&self, message: Message) {
         let bytes: usize = message.entries.iter().map(|entry| entry.data.len()).sum();
         self.put(|mail| {
@@ -135,12 +135,12 @@ impl Inbox {
         });
     }
 
-    /// Hands in a snapshot that is durable here, with the message that announced it.
+    /// Queues a snapshot that is already durable here, with the message that announced it.
     pub(crate) fn snapshot(&self, message: Message, snapshot: StateAt) {
         self.put(|mail| mail.snapshots.push((message, snapshot)));
     }
 
-    /// Hands in the transport's word about another member.
+    /// Queues a report from the transport about another member.
     pub(crate) fn report(&self, report: Report) {
         self.put(|mail| {
             if mail.reports.len() < MESSAGES_MAX {
@@ -149,17 +149,17 @@ impl Inbox {
         });
     }
 
-    /// Asks for a change of members.
+    /// Queues a membership change.
     pub(crate) fn change(&self, request: ChangeRequest) {
         self.put(|mail| mail.changes.push(request));
     }
 
-    /// Asks for another leader.
+    /// Queues a leadership transfer.
     pub(crate) fn transfer(&self, request: TransferRequest) {
         self.put(|mail| mail.transfers.push(request));
     }
 
-    /// Puts something in, unless the driver is gone, and wakes it.
+    /// Adds input with `put` and wakes the driver. Adds nothing if the inbox is closed.
     fn put(&self, put: impl FnOnce(&mut Mail)) {
         let mut inner = self.lock();
         if !inner.closed {
@@ -170,18 +170,18 @@ impl Inbox {
         self.arrived.notify_one();
     }
 
-    /// Asks for an index that a linearizable read must wait for.
+    /// Requests the index that a linearizable read must wait for (ReadIndex).
     pub(crate) fn read(&self, request: ReadRequest) {
         self.put(|mail| mail.reads.push(request));
     }
 
-    /// Tells that a ready and all before it are durable.
+    /// Reports that `Ready` `number` and all earlier ones are durable.
     pub(super) fn durable(&self, number: u64) {
         self.lock().mail.durable = Some(number);
         self.arrived.notify_one();
     }
 
-    /// Makes the driver look around: entries were applied, or the disk has space again.
+    /// Wakes the driver, because entries were applied or disk space was freed.
     pub(crate) fn nudge(&self) {
         self.lock().nudged = true;
         self.arrived.notify_one();
@@ -192,18 +192,18 @@ impl Inbox {
         self.lock().mail.stopping
     }
 
-    /// Whether the driver is gone.
+    /// Whether the driver has exited.
     pub(crate) fn is_closed(&self) -> bool {
         self.lock().closed
     }
 
-    /// Asks the driver to finish what is under way and to end.
+    /// Asks the driver to finish the work in flight and exit.
     pub(crate) fn stop(&self) {
         self.lock().mail.stopping = true;
         self.arrived.notify_one();
     }
 
-    /// Tells the driver that another thread cannot go on.
+    /// Tells the driver that another thread has failed.
     pub(super) fn fail(&self) {
         let mut inner = self.lock();
         inner.mail.broken = true;
@@ -211,14 +211,14 @@ impl Inbox {
         self.arrived.notify_one();
     }
 
-    /// Refuses everything from now on; returns what was left.
+    /// Refuses all further input and returns what was still queued.
     pub(super) fn close(&self) -> Mail {
         let mut inner = self.lock();
         inner.closed = true;
         std::mem::take(&mut inner.mail)
     }
 
-    /// Waits for mail until `deadline`. Proposals are left where they are unless wanted.
+    /// Waits for input until `deadline`. Proposals stay queued unless `with_proposals` is set.
     pub(super) fn wait(&self, deadline: Instant, with_proposals: bool) -> Mail {
         let mut inner = self.lock();
         inner.taking_proposals = with_proposals;
@@ -236,17 +236,17 @@ impl Inbox {
         inner.take(with_proposals)
     }
 
-    /// The proposals that have gathered meanwhile.
+    /// Takes the queued proposals.
     pub(super) fn take_proposals(&self) -> Vec<Proposal> {
         std::mem::take(&mut self.lock().mail.proposals)
     }
 
-    /// Whether proposals have gathered.
+    /// Whether any proposals are queued.
     pub(super) fn has_proposals(&self) -> bool {
         !self.lock().mail.proposals.is_empty()
     }
 
-    /// The mail that is there, without waiting.
+    /// Takes the queued input without blocking.
     pub(super) fn take(&self, with_proposals: bool) -> Mail {
         self.lock().take(with_proposals)
     }

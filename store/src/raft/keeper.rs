@@ -1,4 +1,4 @@
-//! The thread that takes checkpoints, and then has the log cut.
+//! The thread that takes checkpoints and then has the log truncated.
 
 use std::io;
 use std::sync::Arc;
@@ -15,53 +15,52 @@ use crate::checkpoint::{CheckpointError, Checkpoints, Mark};
 use crate::log::Base;
 use crate::snapshot::StateAt;
 
-/// Steps of priority (nice(2)) that the keeper stands behind the rest of the server.
+/// The nice(2) increment of the checkpoint thread relative to the rest of the server.
 const NICE: i32 = 10;
 
-/// What the keeper is asked for.
+/// A task for the checkpoint thread.
 #[derive(Debug)]
 pub(crate) enum Task {
-    /// To keep a state that was applied here.
+    /// Checkpoint a locally applied state.
     Keep(StateAt),
-    /// To keep a state that was applied here so that nothing older is needed any more: what lies on
-    /// the disk from before it was encrypted.
+    /// Checkpoint a locally applied state so that all older data, including legacy unencrypted data, can be removed.
     Renew(StateAt),
-    /// To keep a state that came from the leader, and then to hand it to raft.
+    /// Persist a snapshot received from the leader, then pass it to Raft.
     Install(Install),
 }
 
-/// A snapshot on its way in.
+/// A received snapshot that must be persisted.
 #[derive(Debug)]
 pub(crate) struct Install {
-    /// The message that announced it.
+    /// The Raft message that announced the snapshot.
     pub(crate) message: Message,
     pub(crate) snapshot: StateAt,
-    /// Answered when it is durable, or why it isn't.
+    /// Receives `Ok` once the snapshot is durable, or the error message.
     pub(crate) reply: oneshot::Sender<Result<(), String>>,
 }
 
-/// The keeper and what it is connected to.
+/// The checkpoint writer and its channels to the other threads.
 pub(crate) struct Keeper {
     pub(crate) checkpoints: Box<dyn Checkpoints>,
     pub(crate) tasks: Receiver<Task>,
     pub(crate) writer: Sender<Job>,
     pub(crate) inbox: Arc<Inbox>,
-    /// The newest checkpoint there is.
+    /// The position of the newest checkpoint.
     pub(crate) newest: Option<Mark>,
-    /// How that went, for whoever orders the next.
+    /// Result of the last checkpoint; read before the next one is requested.
     pub(crate) kept: Arc<Kept>,
 }
 
-/// How the newest attempt at a checkpoint went.
+/// The result of the latest checkpoint attempt.
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
-    /// Bytes of objects in the newest checkpoint.
+    /// Total size of the objects in the newest checkpoint.
     bytes: AtomicU64,
     failed: AtomicBool,
 }
 
 impl Kept {
-    /// There is one of about this state.
+    /// The initial status, assuming a checkpoint of about the size of `state`.
     pub(crate) fn of(state: &State) -> Self {
         let bytes = state.objects().map(|object| object.body().len() as u64);
         Self {
@@ -70,30 +69,30 @@ impl Kept {
         }
     }
 
-    /// Bytes of objects in the newest checkpoint.
+    /// Total size of the objects in the newest checkpoint.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether an attempt has failed since this was asked last.
+    /// Whether an attempt has failed since the last call.
     pub(crate) fn take_failure(&self) -> bool {
         self.failed.swap(false, Ordering::Relaxed)
     }
 }
 
-/// Lowers the priority of this thread and of the database's, which it starts: a write that somebody
-/// waits for goes first. A tenth of a busy core is left to them.
+/// Lowers the priority of this thread, and of the sled threads that it starts, so that client writes go first. They
+/// still get a tenth of a busy core.
 fn give_way() {
     if let Err(err) = rustix::process::nice(NICE) {
-        tracing::debug!(%err, "checkpoints keep the priority of the server");
+        tracing::debug!(%err, "cannot lower the priority of the checkpoint thread");
     }
 }
 
 impl Keeper {
-    /// Starts the thread. It ends when the senders of tasks are gone.
+    /// Starts the thread. It exits when all task senders are dropped.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread could not be spawned.
     pub(crate) fn start(mut self) -> io::Result<JoinHandle<()>> {
         std::thread::Builder::new()
             .name("checkpoint".into())
@@ -105,7 +104,7 @@ impl Keeper {
             })
     }
 
-    /// Does one task, if there is one.
+    /// Runs one queued task, if any. Returns whether there was one.
     pub(crate) fn step(&mut self) -> bool {
         let task = self.tasks.try_recv();
         let worked = task.is_ok();
@@ -126,26 +125,26 @@ impl Keeper {
     fn keep(&mut self, state: &StateAt) {
         let mark = &state.mark;
         if !self.is_news(mark) {
-            // A snapshot came in while this one waited.
+            // A newer snapshot was installed while this task was queued.
             return;
         }
         if let Err(err) = self.write(state) {
-            // The log has everything; it is cut when a later attempt succeeds.
+            // No data is lost: the log stays untruncated until a later attempt succeeds.
             self.kept.failed.store(true, Ordering::Relaxed);
-            tracing::warn!(%err, index = mark.index, "no checkpoint was taken");
+            tracing::warn!(%err, index = mark.index, "checkpoint failed; will retry");
             return;
         }
         tracing::info!(index = mark.index, "took a checkpoint");
-        // The log reaches back to the checkpoint before: should the new one be damaged, that one
-        // and the log make the same state.
+        // Truncate only up to the previous checkpoint. If the new one is damaged, the previous one plus the log
+        // restore the same state.
         if let Some(previous) = self.newest.replace(mark.clone()) {
-            // The writer is gone when the server stops; the next start works with a longer log.
+            // The writer may have exited during shutdown. The next startup then just finds a longer log.
             drop(self.writer.send(Job::Cut(Base::at(&previous))));
         }
     }
 
-    /// Keeps a state twice: the newest checkpoint but one is what a start falls back to, and with both
-    /// at the same place the log can be cut there.
+    /// Writes two checkpoints of the same state. Startup falls back to the second newest, so with both at the same
+    /// index the log can be truncated there.
     fn renew(&mut self, state: &StateAt) {
         let mark = &state.mark;
         let newest = self.newest.as_ref();
@@ -154,19 +153,20 @@ impl Keeper {
         }
         if let Err(err) = self.write(state).and_then(|()| self.write(state)) {
             self.kept.failed.store(true, Ordering::Relaxed);
-            tracing::warn!(%err, "what is on the disk from before is not encrypted yet");
+            tracing::warn!(%err, "cannot encrypt the data that an older version wrote");
             return;
         }
         tracing::info!(
             index = mark.index,
-            "what was on the disk from before is encrypted"
+            "encrypted the data that an older version wrote"
         );
         self.newest = Some(mark.clone());
-        // As above: the writer may be gone.
+        // The writer may have exited during shutdown.
         drop(self.writer.send(Job::Cut(Base::at(mark))));
     }
 
-    /// Before raft may forget its log for a snapshot, the snapshot has to be as durable as the log.
+    /// Persists a received snapshot, then passes it to Raft. Raft may discard its log only once the snapshot is
+    /// durable.
     fn install(&mut self, install: Install) {
         let Install {
             message,
@@ -176,8 +176,8 @@ impl Keeper {
         let mark = &snapshot.mark;
         if self.is_news(mark) {
             if let Err(err) = self.write(&snapshot) {
-                tracing::warn!(%err, index = mark.index, "a snapshot could not be stored");
-                // Whoever asked may have gone away; the same below.
+                tracing::warn!(%err, index = mark.index, "cannot store a snapshot");
+                // The sender of the snapshot may no longer be waiting.
                 drop(reply.send(Err(err.to_string())));
                 return;
             }

@@ -1,8 +1,8 @@
-//! raft-rs logs through slog; this passes it on to tracing.
+//! Forwards the slog output of raft-rs to `tracing`.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record};
 
-/// A logger for one member's raft.
+/// The logger for one member's Raft node.
 pub(super) fn logger() -> Logger {
     Logger::root(ToTracing, slog::o!())
 }
@@ -14,7 +14,7 @@ impl Drain for ToTracing {
     type Err = Never;
 
     fn log(&self, record: &Record<'_>, _values: &OwnedKVList) -> Result<(), Never> {
-        // Elections are news to whoever debugs raft; the store itself tells about leadership.
+        // Demote raft-rs's info messages about elections to debug: the store logs leadership changes itself.
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{}", record.msg()),
             Level::Warning => tracing::warn!(target: "raft", "{}", record.msg()),

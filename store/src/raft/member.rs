@@ -1,6 +1,6 @@
-//! A member that is stepped by hand: the parts that [`Store`](crate::store::Store) runs on threads,
-//! without threads, clocks or a wall. The simulator runs several of them in one thread and in
-//! virtual time; each step does what the thread of the same name does at one wake-up.
+//! A Raft member that the caller drives step by step. It has the parts that [`Store`](crate::store::Store) runs on
+//! threads, but no threads or clocks. The simulator runs several members in one thread, in virtual time. Each step does
+//! what the corresponding thread does in one wake-up.
 
 use std::time::Instant;
 
@@ -23,7 +23,7 @@ use crate::store::{
     TransferError, propose,
 };
 
-/// One member, of which nothing happens by itself.
+/// A Raft member without threads or timers: the caller drives it.
 pub struct Member {
     shared: std::sync::Arc<Shared>,
     inbox: std::sync::Arc<Inbox>,
@@ -35,10 +35,10 @@ pub struct Member {
     keeper: Keeper,
 }
 
-/// What became of the writer's step.
+/// The result of one writer step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wrote {
-    /// A group became durable.
+    /// A group of entries became durable.
     Something,
     /// There was nothing to write.
     Nothing,
@@ -46,12 +46,12 @@ pub enum Wrote {
     NoSpace,
 }
 
-/// An answer that comes later.
+/// A result that will be available later.
 #[derive(Debug)]
 pub struct Ticket<T>(oneshot::Receiver<T>);
 
 impl<T> Ticket<T> {
-    /// The answer, if it is there; `Some(None)` if there will never be one.
+    /// The result, if it is ready; `Some(None)` if it will never arrive.
     pub fn poll(&mut self) -> Option<Option<T>> {
         match self.0.try_recv() {
             Ok(answer) => Some(Some(answer)),
@@ -61,7 +61,7 @@ impl<T> Ticket<T> {
     }
 }
 
-/// Writes under way; a large batch is answered in parts.
+/// The pending result of a proposal. A large batch is split into several commands, each with its own reply.
 #[derive(Debug)]
 pub struct WriteTicket {
     left: std::collections::VecDeque<Reply>,
@@ -69,7 +69,7 @@ pub struct WriteTicket {
 }
 
 impl WriteTicket {
-    /// What became of the writes, once all of them are decided or one part failed.
+    /// The outcomes of the writes, once all are decided or one command has failed.
     pub fn poll(&mut self) -> Option<Result<Vec<Outcome>, ProposeError>> {
         while let Some(reply) = self.left.front_mut() {
             match reply.try_recv() {
@@ -85,7 +85,7 @@ impl WriteTicket {
 }
 
 impl Member {
-    /// Recovers a member from its disk, as a store is opened.
+    /// Recovers a member from its disk, in the same way as opening a store.
     ///
     /// # Errors
     /// [`OpenError`].
@@ -108,21 +108,21 @@ impl Member {
         })
     }
 
-    /// Lets raft take what was handed in and move its clock on to `now`.
+    /// Lets Raft process its queued input and advances its clock to `now`.
     pub fn step_driver(&mut self, now: Instant) {
         self.driver.step(now);
     }
 
-    /// When the driver wants to be stepped at the latest.
+    /// The latest time at which the driver must be stepped again.
     #[must_use]
     pub const fn next_tick(&self) -> Instant {
         self.driver.next_tick()
     }
 
-    /// Makes what waits for the disk durable, as one group.
+    /// Makes all queued writes durable, as one group.
     ///
     /// # Errors
-    /// The disk failed, in words: this member has to be opened anew.
+    /// The message of a disk failure. The member must then be reopened.
     pub fn step_writer(&mut self) -> Result<Wrote, String> {
         match self.writer.step() {
             Ok(Step::Worked) => Ok(Wrote::Something),
@@ -132,29 +132,29 @@ impl Member {
         }
     }
 
-    /// Applies what was committed; whether there was anything.
+    /// Applies the committed entries. Returns whether there were any.
     ///
     /// # Errors
-    /// The state can no longer be trusted, in words.
+    /// The reason why the state can no longer be trusted.
     pub fn step_applier(&mut self) -> Result<bool, String> {
         self.applier.step()
     }
 
-    /// Takes a checkpoint or stores a snapshot; whether there was anything to do.
+    /// Takes a checkpoint or stores a snapshot. Returns whether a task was queued.
     pub fn step_keeper(&mut self) -> bool {
         self.keeper.step()
     }
 
-    /// Prepares a segment of the log; whether there was anything to do and it could be done.
+    /// Prepares a log segment. Returns whether there was work and it succeeded.
     pub fn step_preparer(&mut self) -> bool {
         let inbox = self.inbox.clone();
         log::prepare(&self.view, &move || inbox.nudge())
     }
 
-    /// As [`Store::propose`](crate::store::Store::propose), at the time `at` of its clock.
+    /// Like [`Store::propose`](crate::store::Store::propose), with `at` as the current time.
     ///
     /// # Errors
-    /// As there, as far as it is known at once.
+    /// The errors of that method that are known immediately.
     pub fn propose(&self, writes: Vec<Write>, at: Millis) -> Result<WriteTicket, ProposeError> {
         if !self.is_leader() {
             let RaftStatus { member, leader, .. } = self.status();
@@ -168,25 +168,26 @@ impl Member {
         })
     }
 
-    /// The index that must be applied before a linearizable read may be answered.
+    /// Requests the index that must be applied before a linearizable read can be served.
     pub fn read_index(&self) -> Ticket<u64> {
         let (request, index) = oneshot::channel();
         self.inbox.read(request);
         Ticket(index)
     }
 
-    /// Takes a message from another member.
+    /// Queues a message from another member.
     pub fn receive(&self, message: Message) {
         self.inbox.message(message);
     }
 
-    /// The state that a snapshot message from this member stands for.
+    /// The state that belongs to this member's snapshot message for `index`.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
         self.shared.promised(index)
     }
 
-    /// Takes a snapshot in; `None` if the keeper is busy: the sender has to try again.
+    /// Queues a received snapshot for installation. `None` if the checkpoint writer is busy; the sender must then
+    /// retry.
     #[must_use]
     pub fn install(
         &self,
@@ -203,31 +204,31 @@ impl Member {
         sent.is_ok().then_some(Ticket(stored))
     }
 
-    /// Notes that a member could not be reached.
+    /// Reports that a member is unreachable.
     pub fn report_unreachable(&self, member: u64) {
         self.inbox.report(Report::Unreachable(member));
     }
 
-    /// Notes what became of a snapshot for a member.
+    /// Reports whether a snapshot transfer to a member succeeded.
     pub fn report_snapshot(&self, member: u64, arrived: bool) {
         self.inbox.report(Report::Snapshot { member, arrived });
     }
 
-    /// Asks for a change of members; answered when it is in force.
+    /// Requests a membership change. The ticket resolves when the change has taken effect.
     pub fn change_members(&self, change: MemberChange) -> Ticket<Result<(), ChangeError>> {
         let (reply, changed) = oneshot::channel();
         self.inbox.change(ChangeRequest { change, reply });
         Ticket(changed)
     }
 
-    /// Asks another voter to take over; answered with whom.
+    /// Requests a leadership transfer. The ticket resolves to the id of the chosen successor.
     pub fn transfer(&self, to: Option<u64>) -> Ticket<Result<u64, TransferError>> {
         let (reply, asked) = oneshot::channel();
         self.inbox.transfer(TransferRequest { to, reply });
         Ticket(asked)
     }
 
-    /// Whether this member leads and its state holds everything that was acknowledged before.
+    /// Whether this member is the leader and has applied all previously acknowledged writes.
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.shared.is_leading()
@@ -239,13 +240,13 @@ impl Member {
         self.shared.state()
     }
 
-    /// The latest applied state, and where in history it stands.
+    /// The latest applied state, with its position in the log.
     #[must_use]
     pub fn state_at(&self) -> StateAt {
         self.shared.state_at()
     }
 
-    /// How this member sees its group.
+    /// This member's view of its Raft group.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         self.shared.status()

@@ -1,5 +1,5 @@
-//! raft-rs without threads, clocks or disks: calls go in, a [`Turn`] of work comes out. The driver
-//! runs one in real time, the simulator many in virtual time.
+//! Wraps raft-rs without threads, clocks or disk I/O: the caller passes input in and gets a [`Turn`] of work back. The
+//! driver runs one node in real time; the simulator runs many in virtual time.
 
 use std::collections::VecDeque;
 
@@ -24,11 +24,11 @@ mod turn;
 pub use pinned::ElectionSeed;
 pub(crate) use turn::{Committed, Decided, Turn, Write};
 
-/// Commands are merged into entries of about this size: large enough to share the cost of an
-/// entry, small enough to keep messages to peers short.
+/// Commands are merged into entries of about this size: large enough to amortize the per-entry cost, small enough to
+/// keep messages to peers short.
 const ENTRY_BYTES: usize = 256 << 10;
 
-/// Proposals that stand at an index of our log.
+/// Local proposals that were appended at `index` and await commit.
 #[derive(Debug)]
 struct Pending {
     index: u64,
@@ -36,38 +36,38 @@ struct Pending {
     proposals: Vec<Proposal>,
 }
 
-/// One member's raft.
+/// One member's Raft state machine.
 pub(crate) struct Node {
     raw: RawNode<LogView>,
     view: LogView,
     pending: VecDeque<Pending>,
-    /// Writes that are not durable yet: number and bytes.
+    /// Writes that are not yet durable, as (`Ready` number, bytes).
     writes: VecDeque<(u64, u64)>,
-    /// Entries that the applier has and has not applied: index and bytes.
+    /// Entries passed to the applier but not yet applied, as (index, bytes).
     unapplied: VecDeque<(u64, u64)>,
-    /// The last index of each group of commands that may not be committed yet.
+    /// The last index of each appended group of commands that may still be uncommitted.
     groups: VecDeque<u64>,
-    /// What followers were last told to be committed.
+    /// The commit index last sent to the followers.
     told_commit: u64,
-    /// Bytes proposed since the last turn.
+    /// Bytes proposed since the last `Ready`.
     proposed_bytes: u64,
-    /// A change of the hard state that may wait for the next write.
+    /// A hard state change that can wait for the next write.
     hard_state: Option<HardState>,
-    /// Whether we led when we last looked, and in which term.
+    /// The term in which this member was the leader at the last check, if it was.
     led: Option<u64>,
-    /// Snapshots that are durable here and that raft has not decided about.
+    /// Snapshots that are durable here and that Raft has not yet accepted or rejected.
     incoming: Vec<StateAt>,
-    /// The newest term and vote.
+    /// The latest term and vote.
     voted: (u64, u64),
-    /// The write that makes them durable, until it has.
+    /// The number of the write that persists `voted`, until it is durable.
     voting: Option<u64>,
-    /// The followers that answered before the last check of the quorum, for a short time after it.
+    /// The followers that had responded before the last quorum check. Cleared shortly after that check.
     heard_before: Vec<u64>,
     pinned: Option<pinned::Pinned>,
 }
 
 impl Node {
-    /// A member that has applied everything up to `applied`.
+    /// Creates the node of a member that has applied all entries up to `applied`.
     pub(crate) fn new(
         member: u64,
         view: LogView,
@@ -86,7 +86,7 @@ impl Node {
             read_only_option: ReadOnlyOption::Safe,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
             max_committed_size_per_ready: COMMITTED_BYTES_MAX,
-            // `tell_commit` does, if no append follows at once.
+            // `tell_commit` broadcasts the commit index instead, unless an append follows immediately.
             skip_bcast_commit: true,
             ..Config::default()
         };
@@ -94,7 +94,7 @@ impl Node {
         let voted = (raw.raft.term, raw.raft.vote);
         let voters = raw.raft.prs().conf().to_conf_state().voters;
         if voters == [member] {
-            // Nobody else could win: there is no election time-out to wait for.
+            // The only voter need not wait for an election timeout.
             raw.campaign()?;
         }
         let mut node = Self {
@@ -126,26 +126,26 @@ impl Node {
         self.pin();
     }
 
-    /// Takes a message from a peer.
+    /// Processes a message from a peer.
     pub(super) fn step(&mut self, message: Message) {
         if message.get_msg_type() == MessageType::MsgSnapshot {
             tracing::warn!(
                 from = message.from,
-                "a snapshot without its state was dropped"
+                "dropped a snapshot message that came without its state"
             );
             return;
         }
         if let Err(err) = self.raw.step(message) {
-            tracing::debug!(%err, "a peer's message was not taken");
+            tracing::debug!(%err, "raft rejected a peer's message");
         }
         self.pin();
     }
 
-    /// Takes a snapshot whose state is durable here already.
+    /// Processes a snapshot message whose state is already durable here.
     pub(super) fn step_snapshot(&mut self, message: Message, snapshot: StateAt) {
         self.incoming.push(snapshot);
         if let Err(err) = self.raw.step(message) {
-            tracing::debug!(%err, "a snapshot was not taken");
+            tracing::debug!(%err, "raft rejected a snapshot");
         }
         if self.raw.snap().is_none() {
             self.incoming.clear();
@@ -153,7 +153,7 @@ impl Node {
         self.pin();
     }
 
-    /// Takes the transport's word about another member.
+    /// Passes a transport report about another member to Raft.
     pub(super) fn report(&mut self, report: Report) {
         match report {
             Report::Unreachable(member) => self.raw.report_unreachable(member),
@@ -172,12 +172,12 @@ impl Node {
         self.raw.read_index(context);
     }
 
-    /// Notes how far entries were applied.
+    /// Records the applied index.
     pub(super) fn applied(&mut self, index: u64) {
         while self.unapplied.front().is_some_and(|(at, _)| *at <= index) {
             self.unapplied.pop_front();
         }
-        // The state of a snapshot may be shown before the log knows of it for good.
+        // A snapshot's state may be published before the log has persisted its position.
         let index = index.min(self.raw.raft.raft_log.persisted);
         if index > self.raw.raft.raft_log.applied {
             self.raw.advance_apply_to(index);
@@ -185,7 +185,7 @@ impl Node {
         }
     }
 
-    /// Notes that a write and those before it are durable.
+    /// Records that write `number` and all earlier ones are durable.
     pub(super) fn durable(&mut self, number: u64) {
         while self
             .writes
@@ -200,12 +200,12 @@ impl Node {
         self.raw.on_persist_ready(number);
     }
 
-    /// How many writes are under way.
+    /// The number of writes that are not yet durable.
     pub(super) fn writes_under_way(&self) -> usize {
         self.writes.len()
     }
 
-    /// The number of the first write that is not durable.
+    /// The `Ready` number of the oldest write that is not yet durable.
     pub(super) fn oldest_write(&self) -> Option<u64> {
         self.writes.front().map(|(number, _)| *number)
     }
@@ -214,33 +214,33 @@ impl Node {
         self.raw.raft.leader_id != 0
     }
 
-    /// Who this is.
+    /// This member's id.
     pub(super) fn member(&self) -> u64 {
         self.raw.raft.id
     }
 
-    /// How many bytes of entries are on their way to the disk.
+    /// The size of the entries that are not yet durable.
     pub(super) fn unwritten_bytes(&self) -> u64 {
         self.proposed_bytes + self.writes.iter().map(|(_, bytes)| bytes).sum::<u64>()
     }
 
-    /// How many bytes of entries wait for the applier.
+    /// The size of the entries that are waiting for the applier.
     pub(super) fn unapplied_bytes(&self) -> u64 {
         self.unapplied.iter().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Whether proposals wait for their commit.
+    /// Whether any local proposals await commit.
     pub(super) fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
 
-    /// The term in which this member leads, if it does.
+    /// The current term, if this member is the leader.
     pub(super) fn leads(&self) -> Option<u64> {
         (self.raw.raft.state == StateRole::Leader).then_some(self.raw.raft.term)
     }
 
-    /// Appends commands, several in one entry. Those that raft refuses, or that were meant for an
-    /// earlier term, are answered.
+    /// Appends commands, packing several into each entry. Fails those that Raft refuses or that are restricted to
+    /// another term.
     pub(super) fn propose(&mut self, proposals: Vec<Proposal>) {
         let mut bytes = 0;
         let mut group = Vec::new();
@@ -276,7 +276,7 @@ impl Node {
             return;
         }
         for proposal in &mut proposals {
-            // The encoding is in the entry; only the command itself is needed from here on.
+            // Free the encoding, which is now in the entry. Only the decoded command is still needed.
             proposal.bytes = Vec::new();
         }
         self.proposed_bytes += len;
@@ -289,7 +289,7 @@ impl Node {
         });
     }
 
-    /// Why raft would drop a proposal now.
+    /// The error to return if Raft drops a proposal now.
     pub(super) fn refusal(&self) -> ProposeError {
         let raft = &self.raw.raft;
         if raft.state == StateRole::Leader && raft.lead_transferee.is_none() {

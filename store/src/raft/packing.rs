@@ -1,11 +1,11 @@
-//! Several commands in one raft entry: each behind its length.
+//! Packs several commands into one Raft entry, each prefixed with its length.
 
 use super::inbox::Proposal;
 
-/// What a command costs in an entry beside its own bytes.
+/// Size of a command's length prefix.
 pub(crate) const PACK_OVERHEAD: usize = 4;
 
-/// The bytes of an entry that carries these commands.
+/// Encodes the commands of `proposals` as the data of one entry.
 pub(super) fn pack(proposals: &[Proposal]) -> Vec<u8> {
     let len = proposals
         .iter()
@@ -20,7 +20,7 @@ pub(super) fn pack(proposals: &[Proposal]) -> Vec<u8> {
     data
 }
 
-/// The commands in an entry; nothing if the bytes are not what [`pack`] makes.
+/// Splits an entry's data into commands; `None` if it was not produced by [`pack`].
 pub(crate) fn unpack(mut data: &[u8]) -> Option<Vec<&[u8]>> {
     let mut commands = Vec::new();
     while !data.is_empty() {

@@ -1,26 +1,26 @@
-//! Linearizable reads: which index must be applied before a state may be shown.
+//! Linearizable reads (ReadIndex): finds the index that must be applied before a read can be served.
 //!
-//! raft-rs drops a request without a word while there is no leader, or before a leader's first
-//! commit, so each is asked again under a new context until it is answered or given up. It tells
-//! contexts apart by their bytes alone, so those of all members and of all their lives must differ.
+//! raft-rs silently drops a request while there is no leader or before a leader's first commit. So each request is
+//! repeated with a new context until it succeeds or times out. raft-rs compares contexts only by their bytes, so they
+//! must be unique across members and restarts.
 
 use std::time::{Duration, Instant};
 
 use raft::ReadState;
 use tokio::sync::oneshot;
 
-/// Answered with the index to wait for; dropped if there was no answer in time.
+/// Receives the index to wait for; dropped on timeout.
 pub(crate) type ReadRequest = oneshot::Sender<u64>;
 
-/// An answer takes a round trip among peers; after this long it was lost.
+/// A ReadIndex request takes one round trip among peers. After this long it is assumed lost and repeated.
 const RETRY: Duration = Duration::from_millis(200);
-/// An election is long over by then.
+/// Timeout for a read; much longer than an election takes.
 const GIVE_UP: Duration = Duration::from_secs(5);
 
-/// All requests that were handed in while one round is under way share the next one.
+/// Batches reads: all requests that arrive during one ReadIndex round share the next round.
 #[derive(Debug)]
 pub(super) struct Reads {
-    /// Of this member in this life.
+    /// The member id and a per-run number, which make contexts unique.
     origin: [u64; 2],
     last_context: u64,
     asked: Option<Round>,
@@ -29,14 +29,14 @@ pub(super) struct Reads {
 
 #[derive(Debug)]
 struct Round {
-    /// Every context under which it was asked; an answer to any is good.
+    /// All contexts used for this round. A response to any of them completes it.
     contexts: Vec<Vec<u8>>,
     asked_at: Instant,
     requests: Vec<(ReadRequest, Instant)>,
 }
 
 impl Reads {
-    /// The reads of a `member`; `life` is another one after each start.
+    /// Creates the read queue of `member`. `life` must differ after each restart.
     pub(super) const fn new(member: u64, life: u64) -> Self {
         Self {
             origin: [member, life],
@@ -46,13 +46,13 @@ impl Reads {
         }
     }
 
-    /// The store bounds how many there are.
+    /// Queues requests for the next round. The store limits their number.
     pub(super) fn add(&mut self, requests: Vec<ReadRequest>, now: Instant) {
         let requests = requests.into_iter();
         self.next.extend(requests.map(|request| (request, now)));
     }
 
-    /// The context to ask raft for now, if it is time to.
+    /// The context for a ReadIndex request, if one is due now.
     pub(super) fn ask(&mut self, now: Instant) -> Option<Vec<u8>> {
         let fresh = |since: &Instant| now.saturating_duration_since(*since) < GIVE_UP;
         let round = match &mut self.asked {
@@ -86,14 +86,14 @@ impl Reads {
         Some(context)
     }
 
-    /// Takes raft's answers.
+    /// Completes the current round if one of Raft's read `states` matches it.
     pub(super) fn answer(&mut self, states: Vec<ReadState>) {
         for state in states {
             let answered = self
                 .asked
                 .take_if(|round| round.contexts.contains(&state.request_ctx));
             for (request, _) in answered.into_iter().flat_map(|round| round.requests) {
-                // Whoever asked may have gone away.
+                // The reader may no longer be waiting.
                 let _gone = request.send(state.index);
             }
         }

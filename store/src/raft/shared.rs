@@ -1,4 +1,4 @@
-//! What everybody may look at while the threads work: the latest state, who leads, how far.
+//! The data that the store's threads publish for readers: the latest state, leadership and progress.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -13,32 +13,32 @@ use crate::checkpoint::Mark;
 use crate::log::Snapshots;
 use crate::snapshot::StateAt;
 
-/// States that were promised to members and may not have been sent yet; the oldest go first.
+/// Maximum number of states retained for snapshot transfers. The oldest are evicted first.
 const PROMISED_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 struct Elected {
-    /// The term in which this member was elected, while it leads.
+    /// The term in which this member was elected, while it is the leader.
     term: Option<u64>,
-    /// Whether its state holds everything that was acknowledged before.
+    /// Whether it has applied all writes acknowledged in earlier terms.
     ready: bool,
-    /// The driver is gone.
+    /// Whether the driver has exited.
     ended: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Shared {
     latest: RwLock<StateAt>,
-    /// By index: what snapshot messages stand for.
+    /// The states retained for outgoing snapshot messages, by index.
     promised: Mutex<BTreeMap<u64, StateAt>>,
     status: Mutex<RaftStatus>,
     elected: Mutex<Elected>,
-    /// Something in `elected` changed.
+    /// Notified when `elected` changes.
     decided: Condvar,
     leading: watch::Sender<bool>,
     cut_off: watch::Sender<bool>,
     applied: watch::Sender<u64>,
-    /// The last index that other members may have been told is committed.
+    /// The highest commit index that may have been sent to other members.
     pub(crate) committed: AtomicU64,
     pub(crate) admission: Admission,
 }
@@ -69,7 +69,7 @@ impl Shared {
             .clone()
     }
 
-    /// The latest applied state, and where in history it stands.
+    /// The latest applied state, with its position in the log.
     pub(crate) fn state_at(&self) -> StateAt {
         self.latest
             .read()
@@ -77,12 +77,12 @@ impl Shared {
             .clone()
     }
 
-    /// The state that was promised as a snapshot at `index`.
+    /// The state retained for the snapshot at `index`.
     pub(crate) fn promised(&self, index: u64) -> Option<StateAt> {
         self.promises().get(&index).cloned()
     }
 
-    /// Forgets what was promised: every snapshot under way has arrived or failed.
+    /// Drops the retained states. Call this once no snapshot transfer is in progress.
     pub(super) fn forget_promises(&self) {
         self.promises().clear();
     }
@@ -95,7 +95,7 @@ impl Shared {
         let mut published = self.latest.write().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::replace(&mut *published, latest);
         drop(published);
-        // Freeing what only the old state held may take long; nobody waits for it here.
+        // Freeing the old state can be slow, so do it outside the lock.
         drop(before);
     }
 
@@ -113,7 +113,7 @@ impl Shared {
         self.leading.subscribe()
     }
 
-    /// Whether no leader has been known for some seconds.
+    /// Tracks whether this member has had no leader for several seconds.
     pub(crate) fn cut_off(&self) -> watch::Receiver<bool> {
         self.cut_off.subscribe()
     }
@@ -127,13 +127,13 @@ impl Shared {
         *self.leading.borrow()
     }
 
-    /// The term in which this member leads, if its state holds everything from before.
+    /// The term in which this member is the leader, once it has applied all entries of earlier terms.
     pub(crate) fn leads_in(&self) -> Option<u64> {
         let elected = self.elected();
         elected.term.filter(|_| elected.ready)
     }
 
-    /// Whether this member leads and is the only voter.
+    /// Whether this member is the leader and the only voter.
     pub(crate) fn is_leading_alone(&self) -> bool {
         self.is_leading() && self.status_mut().voters.len() == 1
     }
@@ -151,7 +151,7 @@ impl Shared {
         self.status_mut().term
     }
 
-    /// Notes the outcome of an election; nothing if this member does not lead.
+    /// Records the term in which this member was elected, or `None` if it is not the leader.
     pub(super) fn set_elected(&self, term: Option<u64>) {
         let mut elected = self.elected();
         if elected.term != term {
@@ -160,8 +160,8 @@ impl Shared {
         }
     }
 
-    /// Notes that everything up to `index` is in the published state. The first entry of a
-    /// leader's own term makes it lead: from then on its state holds all that was acknowledged.
+    /// Records that all entries up to `index` are in the published state. A leader becomes ready when it applies the
+    /// first entry of its own term, because its state then includes every acknowledged write.
     pub(super) fn set_applied(&self, index: u64, term: u64) {
         self.applied.send_replace(index);
         let mut elected = self.elected();
@@ -170,7 +170,7 @@ impl Shared {
         }
     }
 
-    /// Notes that the driver is gone.
+    /// Records that the driver has exited.
     pub(super) fn end(&self) {
         let mut elected = self.elected();
         elected.ended = true;
@@ -178,7 +178,7 @@ impl Shared {
         self.lead(&mut elected, false);
     }
 
-    /// Waits until this member leads; false if it doesn't within `limit`.
+    /// Waits until this member is a ready leader. Returns false if that does not happen within `limit`.
     pub(crate) fn wait_until_leading(&self, limit: Duration) -> bool {
         let undecided = |elected: &mut Elected| !elected.ready && !elected.ended;
         let waited = self

@@ -1,17 +1,17 @@
-//! Threads without which a server must not go on.
+//! Essential threads, whose failure must stop the server.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-/// Called when the store cannot go on safely: its disk failed or one of its threads panicked.
+/// Called when the store cannot continue safely: its disk failed or one of its threads panicked.
 pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Ends the process at once: what the log holds is all that counts after the restart.
+/// A handler that aborts the process immediately. The restart recovers from the log alone.
 pub(crate) fn abort_on_fatal() -> OnFatal {
     Arc::new(|why: &str| {
-        tracing::error!(why, "the store cannot go on; the server ends");
+        tracing::error!(why, "fatal store error; aborting the server");
         std::process::abort();
     })
 }

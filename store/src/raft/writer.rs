@@ -1,5 +1,5 @@
-//! The thread that owns the log on disk: everything that has gathered while one fdatasync ran goes
-//! into the next.
+//! The thread that owns the on-disk log. It uses group commit: all writes that arrive during one fdatasync go into the
+//! next.
 
 use std::collections::VecDeque;
 use std::io;
@@ -14,21 +14,21 @@ use super::node::Write;
 use super::{Inbox, OnFatal, Outbound, spawn_vital};
 use crate::log::{Base, Batch, Log, LogError};
 
-/// How long to wait for a segment before looking whether the server stops.
+/// How long to wait for a spare segment before checking whether the server is stopping.
 const SPACE_WAIT: Duration = Duration::from_millis(100);
-/// How long a stopping server waits for space. What is lost then was never acknowledged.
+/// Number of such waits after which a stopping server gives up. The writes lost then were never acknowledged.
 const SPACE_WAITS_AT_STOP: usize = 20;
 
-/// What the writer is asked for.
+/// A job for the log writer.
 #[derive(Debug)]
 pub(crate) enum Job {
-    /// To make a batch durable.
+    /// Make a batch durable.
     Write(Write),
-    /// To cut the log behind a checkpoint.
+    /// Truncate the log up to a checkpoint.
     Cut(Base),
 }
 
-/// The writer and what it is connected to.
+/// The log and the writer's channels to the other threads.
 pub(crate) struct Writer {
     pub(crate) log: Log,
     pub(crate) jobs: Receiver<Job>,
@@ -38,49 +38,49 @@ pub(crate) struct Writer {
     pub(crate) unfinished: Unfinished,
 }
 
-/// What the writer could not finish.
+/// Jobs that the writer has received but not completed.
 #[derive(Debug, Default)]
 pub(crate) struct Unfinished {
-    /// The group that found no space.
+    /// The group that could not be written for lack of space.
     group: Option<Group>,
-    /// What has to wait for another group, in order.
+    /// Jobs deferred to a later group, in order.
     waiting: VecDeque<Job>,
 }
 
-/// The writes that go to the disk together.
+/// The writes that are synced together.
 #[derive(Debug, Default)]
 struct Group {
     number: Option<u64>,
-    /// A snapshot took the place of the log: this goes first.
+    /// Set if a snapshot replaces the log. Written first.
     base: Option<Base>,
     batch: Batch,
     messages: Vec<Message>,
-    /// A checkpoint was taken: this goes last.
+    /// A truncation after a checkpoint. Done last.
     cut: Option<Base>,
 }
 
-/// What a step of the writer did.
+/// The result of one writer step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Something was written.
     Worked,
     /// There is nothing to write.
     Idle,
-    /// The disk is full; the group under way is tried again by the next step.
+    /// The disk is full; the next step retries the current group.
     NoSpace,
 }
 
 impl Writer {
-    /// Starts the thread. It ends when all senders of jobs are gone and everything is written.
+    /// Starts the thread. It exits when all job senders are dropped and everything is written.
     ///
     /// # Errors
-    /// The operating system has no thread to give.
+    /// The thread could not be spawned.
     pub(crate) fn start(mut self) -> io::Result<JoinHandle<()>> {
         let fatal = self.fatal.clone();
         spawn_vital("log-write", &fatal, move || match self.run() {
             Ok(()) => {}
             Err(LogError::NoSpace) => {
-                tracing::warn!("stopped on a full disk; what was not acknowledged is dropped");
+                tracing::warn!("stopping with a full disk; unacknowledged writes are dropped");
             }
             Err(err) => {
                 (self.fatal)(&Chain(&err).to_string());
@@ -98,7 +98,7 @@ impl Writer {
                     Ok(job) => self.unfinished.waiting.push_back(job),
                     Err(_) => return Ok(()),
                 },
-                // Others see to it that this is rare: proposals are refused first.
+                // This is rare, because the driver refuses proposals before the space runs out.
                 Step::NoSpace if waits_at_stop < SPACE_WAITS_AT_STOP => {
                     self.log.wait_for_space(SPACE_WAIT);
                     waits_at_stop += usize::from(self.inbox.is_stopping());
@@ -108,10 +108,10 @@ impl Writer {
         }
     }
 
-    /// Writes what has gathered, as one group, without waiting for more.
+    /// Writes the queued jobs as one group, without waiting for more.
     ///
     /// # Errors
-    /// The disk failed: the log's state on it is unknown.
+    /// The disk failed, so the on-disk state of the log is unknown.
     pub(crate) fn step(&mut self) -> Result<Step, LogError> {
         let Some(mut group) = self.unfinished.group.take().or_else(|| self.gather()) else {
             return Ok(Step::Idle);
@@ -126,7 +126,8 @@ impl Writer {
             }
             Err(err) => return Err(err),
         }
-        // Raft must not hear an answer to a message before it knows that what it says is durable.
+        // Report durability before sending. Otherwise a peer's response could reach Raft before it knows that the
+        // write is durable.
         if let Some(number) = group.number {
             self.inbox.durable(number);
         }
@@ -159,8 +160,8 @@ impl Writer {
         waiting.or_else(|| self.jobs.try_recv().ok())
     }
 
-    /// Does the cuts that wait behind a group without space: they free segments, and concern only
-    /// what is durable already.
+    /// Runs the truncations queued behind a group that has no space. They free segments and affect only data that is
+    /// already durable.
     fn make_room(&mut self, cut: Option<Base>) -> Result<(), LogError> {
         let mut cuts: Vec<Base> = cut.into_iter().collect();
         self.unfinished.waiting.extend(self.jobs.try_iter());
@@ -174,8 +175,8 @@ impl Writer {
         cuts.into_iter().try_for_each(|base| self.cut(base))
     }
 
-    /// Writes a group and takes out of it what is durable, so that the next attempt does only the
-    /// rest: a group may be larger than all the segments that are ready.
+    /// Writes a group and removes the durable parts from it, so that a retry writes only the rest. A group may be
+    /// larger than all preallocated segments together.
     fn write(&mut self, group: &mut Group) -> Result<(), LogError> {
         if let Some(base) = &group.base {
             self.log
@@ -188,7 +189,9 @@ impl Writer {
     fn cut(&mut self, base: Base) -> Result<(), LogError> {
         match self.log.rebase(base) {
             Err(LogError::NoSpace) => {
-                tracing::warn!("the disk is too full to cut the raft log; the next time will do");
+                tracing::warn!(
+                    "the disk is too full to truncate the raft log; will retry after the next checkpoint"
+                );
                 Ok(())
             }
             outcome => outcome,
@@ -210,7 +213,7 @@ impl Group {
     }
 }
 
-/// An error with its causes.
+/// Displays an error followed by its chain of causes.
 struct Chain<'a>(&'a dyn std::error::Error);
 
 impl std::fmt::Display for Chain<'_> {

@@ -1,5 +1,5 @@
-//! The storage key of a server: a file with 64 hexadecimal digits, in its `pki` directory or where
-//! it was told. Each server has its own.
+//! A server's storage key: a file of 64 hexadecimal digits, in its `pki` directory or at `--storage-key-file`. Each
+//! server has its own.
 
 use std::fs;
 use std::io;
@@ -12,7 +12,7 @@ use hex::FromHex;
 use super::{Purpose, SALT_BYTES, Salt, Sealer, Secret, random};
 use crate::private::{FileError, make_private_dir, sync_dir, write_secret};
 
-/// The key's place below a data directory.
+/// The default path of the key, relative to the data directory.
 const FILE: &str = "pki/storage.key";
 const SECRET_BYTES: usize = 32;
 
@@ -21,24 +21,24 @@ const SECRET_BYTES: usize = 32;
 pub struct StorageKey {
     secret: Secret,
     id: String,
-    /// Where it lies, for people.
+    /// The key file's path, for error messages.
     file: Arc<Path>,
     salts: Salts,
 }
 
-/// Where salts come from.
+/// The source of salts.
 #[derive(Clone, Debug)]
 enum Salts {
     System,
-    /// For simulations: they are counted.
+    /// A counter, which keeps simulations deterministic.
     Counted(Arc<AtomicU64>),
 }
 
-/// Something on the disk was encrypted with another key.
+/// Data on disk was encrypted with a different key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} is not the storage key with which {} was encrypted; put the right one back, or name it with \
-     --storage-key-file",
+    "{} is not the storage key with which {} was encrypted; restore the correct key file, or pass its \
+         path with --storage-key-file",
     file.display(), sealed.display()
 )]
 pub struct WrongKey {
@@ -46,57 +46,56 @@ pub struct WrongKey {
     sealed: PathBuf,
 }
 
-/// Why there is no storage key.
+/// Why the storage key could not be loaded or created.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
-    /// What was encrypted with it cannot be read any more.
+    /// The key file is missing, but data encrypted with it exists.
     #[error(
-        "the storage key {} is missing, and {} is encrypted with it; put it back, or name where it \
-         lies with --storage-key-file; if it is lost and other servers run, move the data directory \
-         away and join again",
+        "the storage key {} is missing, but {} is encrypted with it; restore the file, or pass its path \
+             with --storage-key-file; if the key is lost and other servers are running, move the data \
+             directory away and join again",
         file.display(), store.display()
     )]
     Missing {
-        /// Where it should be.
+        /// The expected path of the key file.
         file: PathBuf,
-        /// What it is for.
+        /// The directory of the encrypted store.
         store: PathBuf,
     },
-    /// The file that was named does not exist, and there is nothing yet that needs it.
+    /// The explicitly specified key file does not exist, and nothing is encrypted yet.
     #[error(
-        "there is no storage key in {file}; make one with `openssl rand -hex 32 > {file}` and keep a \
-         copy of it",
+        "there is no storage key in {file}; create one with `openssl rand -hex 32 > {file}` and keep a copy of it",
         file = file.display()
     )]
     NotMade {
-        /// The file.
+        /// The key file's path.
         file: PathBuf,
     },
-    /// The file holds something else.
-    #[error("{} holds no storage key: it must be 64 hexadecimal digits", file.display())]
+    /// The file does not contain a valid key.
+    #[error("{} is not a valid storage key: it must contain 64 hexadecimal digits", file.display())]
     Malformed {
-        /// The file.
+        /// The key file's path.
         file: PathBuf,
     },
     /// The file cannot be read.
     #[error("read the storage key {}", file.display())]
     Read {
-        /// The file.
+        /// The key file's path.
         file: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// There are no random bytes for a new one.
-    #[error("make a storage key")]
+    /// The random number generator failed while generating a new key.
+    #[error("generate a storage key")]
     Random(#[source] io::Error),
-    /// A new one cannot be written.
-    #[error("keep the storage key")]
+    /// A new key could not be written.
+    #[error("save the storage key")]
     Write(#[from] FileError),
 }
 
 impl StorageKey {
-    /// A key out of 32 random bytes that come from `file`.
+    /// Creates a key from 32 random bytes. `file` is where they are stored, for error messages.
     #[must_use]
     pub fn new(secret: &[u8; SECRET_BYTES], file: &Path) -> Self {
         let secret = Secret::new(secret);
@@ -108,7 +107,7 @@ impl StorageKey {
         }
     }
 
-    /// A key for simulations and tests: the same seed makes the same key, and the same salts.
+    /// A key for simulations and tests: the same seed gives the same key and the same salts.
     #[must_use]
     pub fn simulated(seed: u8) -> Self {
         Self {
@@ -117,12 +116,11 @@ impl StorageKey {
         }
     }
 
-    /// The key of the server with this data directory: in the file that was `named`, or in the
-    /// directory itself, where the first start makes it. `store` is what is encrypted with it, if
-    /// anything is yet.
+    /// Loads the key of the server with data directory `dir`. Uses the file `named` if given, otherwise the default
+    /// file, which the first startup creates. `store` is the directory already encrypted with the key, if any.
     ///
     /// # Errors
-    /// [`KeyError`], worded for whoever runs the server.
+    /// [`KeyError`], with a message for the operator.
     pub fn open(dir: &Path, named: Option<&Path>, store: Option<&Path>) -> Result<Self, KeyError> {
         let file = named.map_or_else(|| dir.join(FILE), Path::to_owned);
         let text = match fs::read_to_string(&file) {
@@ -145,7 +143,7 @@ impl StorageKey {
         }
     }
 
-    /// It is durable before anything is encrypted with it.
+    /// Generates a new key and makes its file durable before anything is encrypted with it.
     fn make(file: &Path) -> Result<Self, KeyError> {
         let mut secret = [0; SECRET_BYTES];
         random(&mut secret).map_err(KeyError::Random)?;
@@ -157,12 +155,12 @@ impl StorageKey {
         Ok(Self::new(&secret, file))
     }
 
-    /// The key's name, which stands beside what it encrypts.
+    /// The key's id, which is stored next to the data that it encrypts.
     pub(crate) fn id(&self) -> &str {
         &self.id
     }
 
-    /// Checks the name that stands beside something encrypted.
+    /// Checks that `id`, stored with the encrypted data at `sealed`, is this key's id.
     pub(crate) fn check(&self, id: &str, sealed: &Path) -> Result<(), WrongKey> {
         if id == self.id {
             return Ok(());
@@ -173,10 +171,10 @@ impl StorageKey {
         })
     }
 
-    /// A new salt, and the key for it.
+    /// Generates a new salt and derives its key.
     ///
     /// # Errors
-    /// The system has no random bytes.
+    /// The system's random number generator failed.
     pub(crate) fn begin(&self, purpose: Purpose) -> io::Result<(Salt, Sealer)> {
         let mut salt = [0; SALT_BYTES];
         match &self.salts {
@@ -191,7 +189,7 @@ impl StorageKey {
         Ok((salt, self.sealer(purpose, &salt)))
     }
 
-    /// The key for a salt that stands beside something encrypted.
+    /// Derives the key for a salt that was stored with encrypted data.
     pub(crate) fn sealer(&self, purpose: Purpose, salt: &Salt) -> Sealer {
         self.secret.sealer(purpose, salt)
     }

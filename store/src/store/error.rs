@@ -1,4 +1,4 @@
-//! What the store says when it can't.
+//! The store's error types.
 
 use std::io;
 use std::path::PathBuf;
@@ -7,63 +7,63 @@ use crate::checkpoint::CheckpointError;
 use crate::log::LogError;
 use crate::seal::KeyError;
 
-/// Why writes were not acknowledged, and whether they may have happened all the same.
+/// Why writes were not acknowledged. Each variant says whether they may have been applied anyway.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Another member leads, or none. The writes did not happen; ask the leader.
+    /// This member is not the leader. The writes were not applied; send them to the leader.
     #[error("this server is not the leader")]
     NotLeader {
         /// The leader's member id, if one is known.
         leader: Option<u64>,
     },
-    /// Too much is under way. The writes did not happen; try again later.
-    #[error("too many writes are under way")]
+    /// Too many writes are in flight. The writes were not applied; retry later.
+    #[error("too many writes are in progress; try again later")]
     Overloaded,
-    /// The writes are too large to be proposed, now or ever. They did not happen.
-    #[error("{bytes} bytes are too much to be written at once")]
+    /// A write exceeds the size limit, so retrying cannot help. The writes were not applied.
+    #[error("a write of {bytes} bytes exceeds the size limit")]
     TooLarge {
-        /// How large they are.
+        /// The size of the oversized write.
         bytes: usize,
     },
-    /// The disk is full. The writes did not happen; reads go on.
+    /// The disk is full. The writes were not applied; reads still work.
     #[error("the disk is full")]
     DiskFull,
-    /// Another server is of an older version, which could not read them. The writes did not happen;
-    /// they will be taken once that server is upgraded.
+    /// Another server runs an older version that could not read the writes. They were not applied, and will be accepted
+    /// once that server is upgraded.
     #[error(
-        "{kind} is unknown to a server of an older version (the cluster writes format {written}, and \
-         this takes {needed}; see `skiff cluster status`): upgrade all servers first"
+        "{kind} is not supported by a server of an older version (the cluster writes format {written}, \
+             but this needs format {needed}; see `skiff cluster status`): upgrade all servers first"
     )]
     TooNew {
         /// The name of the kind.
         kind: &'static str,
-        /// The format that it takes.
+        /// The format that the write needs.
         needed: u16,
-        /// The format that all servers understand.
+        /// The newest format that all servers support.
         written: u16,
     },
-    /// This member lost the leadership while the writes were under way. They may have happened, or
-    /// may yet happen: read before trying again.
+    /// This member lost leadership while the writes were in flight. They may have been applied or may still be, so read
+    /// before retrying.
     #[error("the leadership was lost; the writes may have happened")]
     LeadershipLost,
-    /// The store stops. The writes may have happened.
+    /// The store is stopping. The writes may have been applied.
     #[error("the server is stopping; the writes may have happened")]
     Stopped,
 }
 
-/// Why no up-to-date state can be had.
+/// Why a linearizable read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// Too many reads wait for an answer. Try again later.
-    #[error("too many reads are under way")]
+    /// Too many reads are in flight. Retry later.
+    #[error("too many reads are in progress; try again later")]
     Overloaded,
-    /// No leader confirmed in time that it still is one.
-    #[error("no leader answered")]
+    /// No leader confirmed its leadership in time.
+    #[error("no leader responded")]
     NoLeader,
-    /// This member does not follow: it is far behind, or its disk does not write.
+    /// This member did not catch up in time: it is far behind or its disk is stalled.
     #[error("this server lags behind")]
     Behind,
-    /// The store stops.
+    /// The store is stopping.
     #[error("the server is stopping")]
     Stopped,
 }
@@ -71,17 +71,17 @@ pub enum ReadError {
 /// Why the store could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The directory could not be made or locked.
+    /// The directory could not be created or locked.
     #[error("open the store in {}", dir.display())]
     Dir {
         /// The store's directory.
         dir: PathBuf,
-        /// Why not.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Another process works in the directory.
-    #[error("another server works in {}", dir.display())]
+    /// Another process has locked the directory.
+    #[error("another server is already using {}", dir.display())]
     InUse {
         /// The store's directory.
         dir: PathBuf,
@@ -89,7 +89,7 @@ pub enum OpenError {
     /// The log is unreadable or damaged.
     #[error("open the raft log")]
     Log(#[source] LogError),
-    /// There is no key for what it holds.
+    /// The storage key could not be loaded or created.
     #[error(transparent)]
     Key(#[from] KeyError),
     /// The checkpoints are unreadable.
@@ -97,35 +97,35 @@ pub enum OpenError {
     Checkpoint(#[source] CheckpointError),
     /// There is a checkpoint but no log.
     #[error(
-        "there is a checkpoint at entry {index} but no raft log: writes acknowledged later would be \
-         forgotten. Put the log directory back; or, if other servers run, move this server's data \
-         directory away and let it join again; or make a new one with `skiff cluster restore`"
+        "there is a checkpoint at entry {index} but no raft log, so later acknowledged writes would be \
+             lost. Restore the log directory. Otherwise, if other servers are running, move this server's \
+             data directory away and let it join again, or create a new server with `skiff cluster restore`"
     )]
     LogMissing {
-        /// What the checkpoint holds.
+        /// The checkpoint's log index.
         index: u64,
     },
-    /// The log was cut behind a checkpoint that is not there.
+    /// The log was truncated up to a checkpoint that is missing or damaged.
     #[error(
-        "the raft log begins behind entry {base} and no good checkpoint reaches it. If other \
-         servers run, move this server's data directory away and let it join again; otherwise go \
-         on with a server that is left with `skiff cluster recover`, or with a backup with `skiff \
-         cluster restore`"
+        "the raft log starts after entry {base}, but no valid checkpoint covers the entries up to there. \
+             If other servers are running, move this server's data directory away and let it join again. \
+             Otherwise run `skiff cluster recover` on a surviving server, or restore a backup with `skiff \
+             cluster restore`"
     )]
     CheckpointMissing {
-        /// Where the log begins.
+        /// The index after which the log starts.
         base: u64,
     },
-    /// An object in a checkpoint is not one.
+    /// An object in a checkpoint cannot be parsed.
     #[error("the checkpoint holds an object that this version cannot read")]
     Object(#[source] skiff_api::Malformed),
-    /// raft-rs refused what the log says.
+    /// raft-rs rejected the log's content.
     #[error("start raft")]
     Raft(#[source] ::raft::Error),
-    /// The operating system has no thread to give.
+    /// A thread could not be spawned.
     #[error("start a thread")]
     Thread(#[source] io::Error),
-    /// The log could not be replayed; the server's messages say why.
+    /// The log could not be replayed; the server's log output gives the reason.
     #[error("the store did not become ready")]
     NotReady,
 }

@@ -1,5 +1,4 @@
-//! What a store does as a member of its group: messages, snapshots, changes of members, handing
-//! over the leadership.
+//! The store's operations as a Raft group member: messages, snapshots, membership changes and leadership transfers.
 
 use std::time::Duration;
 
@@ -10,89 +9,88 @@ use super::Store;
 use crate::raft::{ChangeRequest, Install, Report, Task, TransferRequest};
 use crate::snapshot::StateAt;
 
-/// A change of who belongs to the group. One at a time; each goes through joint consensus.
+/// A membership change. Only one may be in progress, and each goes through joint consensus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Adds a member that receives everything and has no vote.
+    /// Adds a learner: a member that replicates the log but does not vote.
     AddLearner(u64),
-    /// Gives a learner its vote.
+    /// Promotes a learner to voter.
     Promote(u64),
     /// Removes a voter or learner.
     Remove(u64),
 }
 
-/// Why the members were not changed.
+/// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// Another member leads, or none. Nothing was changed; ask the leader.
+    /// This member is not the leader. Nothing was changed; send the request to the leader.
     #[error("this server is not the leader")]
     NotLeader {
         /// The leader's member id, if one is known.
         leader: Option<u64>,
     },
-    /// Another change is under way. Nothing was changed; try again when it is done.
-    #[error("another change of the servers is under way")]
+    /// Another change is in progress. Nothing was changed; retry when it is done.
+    #[error("another membership change is in progress; try again when it is done")]
     UnderWay,
-    /// It makes no sense: the member is unknown, is one already, or is the last voter.
+    /// The change is invalid: for example, the member is unknown, already exists or is the last voter.
     #[error("{0}")]
     Refused(String),
-    /// The change was not confirmed in time, or the leadership was lost: look at the members.
+    /// The change was not confirmed in time, or leadership was lost. Check the membership to learn the outcome.
     #[error("the change was not confirmed; it may have happened")]
     Unconfirmed,
 }
 
-/// Why the leadership was not handed over.
+/// Why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// This member does not lead.
+    /// This member is not the leader.
     #[error("this server is not the leader")]
     NotLeader {
         /// The leader's member id, if one is known.
         leader: Option<u64>,
     },
-    /// There is no such voter, or no other at all.
-    #[error("there is no such voter to take over")]
+    /// The requested member is not an active voter, or there is no other active voter.
+    #[error("no such voter is available to take over leadership")]
     NoSuchVoter,
-    /// The other member did not take over in time; this one leads on.
+    /// The other member did not take over in time; this one remains the leader.
     #[error("the other server did not take over in time")]
     TimedOut,
 }
 
-/// How long a change of members may take before its asker is told that it is not confirmed.
+/// Timeout after which a membership change is reported as unconfirmed.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
-/// How long another member may take to take over.
+/// Timeout for a leadership transfer.
 const TRANSFER_MAX: Duration = Duration::from_secs(2);
-/// A member that has not applied a change of members yet turns the offer down without a word; raft
-/// withdraws it after an election's time, and then it can be made again.
+/// Interval between transfer attempts. A member that has not yet applied a membership change silently ignores the
+/// transfer. Raft aborts it after an election timeout, and it can then be repeated.
 const TRANSFER_RETRY: Duration = Duration::from_millis(600);
-/// How often to look who leads while a transfer is under way.
+/// Interval for polling the current leader during a transfer.
 const TRANSFER_LOOK: Duration = Duration::from_millis(10);
 
 impl Store {
-    /// Takes a message from another member; those with a snapshot come through
-    /// [`Store::install`].
+    /// Queues a message from another member. Snapshot messages must go through [`Store::install`] instead.
     pub fn receive(&self, message: Message) {
         self.inner.inbox.message(message);
     }
 
-    /// The latest applied state of this member, and where in history it stands.
+    /// This member's latest applied state, with its position in the log.
     #[must_use]
     pub fn state_at(&self) -> StateAt {
         self.inner.shared.state_at()
     }
 
-    /// The state that a snapshot message from this member stands for; nothing if it is no longer
-    /// kept. The message itself carries no data.
+    /// The state that belongs to this member's snapshot message for `index`; `None` if it is no longer retained. The
+    /// message itself carries no data.
     #[must_use]
     pub fn snapshot_at(&self, index: u64) -> Option<StateAt> {
         self.inner.shared.promised(index)
     }
 
-    /// Makes a snapshot from the leader durable and then gives it to raft, with the message that
-    /// announced it. Returns when it is durable.
+    /// Persists a snapshot from the leader, then passes it to Raft with the message that announced it. Returns once it
+    /// is durable.
     ///
     /// # Errors
-    /// Why it could not be stored, in words; the leader is to be told that it failed.
+    /// The reason why it could not be stored. The caller must report the failure to the leader.
     pub async fn install(&self, message: Message, snapshot: StateAt) -> Result<(), String> {
         let stopped = || "the server is stopping".to_owned();
         let tasks = self.inner.threads().tasks.clone().ok_or_else(stopped)?;
@@ -102,7 +100,7 @@ impl Store {
             snapshot,
             reply,
         });
-        // The queue is short, and a checkpoint that is being written may take seconds.
+        // Sending may block for seconds: the queue is short and a checkpoint may be in progress.
         let sent = tokio::task::spawn_blocking(move || tasks.send(install).is_ok());
         if !sent.await.unwrap_or(false) {
             return Err(stopped());
@@ -110,20 +108,20 @@ impl Store {
         stored.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Notes that a member could not be reached: raft sends less until it answers.
+    /// Reports that a member is unreachable. Raft sends it less until it responds.
     pub fn report_unreachable(&self, member: u64) {
         self.inner.inbox.report(Report::Unreachable(member));
     }
 
-    /// Notes what became of a snapshot for a member. Must be told for each one sent, or the
-    /// member is never sent anything again.
+    /// Reports whether a snapshot transfer to a member succeeded. Must be called for every snapshot, or Raft never
+    /// replicates to that member again.
     pub fn report_snapshot(&self, member: u64, arrived: bool) {
         self.inner
             .inbox
             .report(Report::Snapshot { member, arrived });
     }
 
-    /// Changes the members; returns when the change is in force.
+    /// Changes the membership and returns when the change has taken effect.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -136,8 +134,7 @@ impl Store {
         })
     }
 
-    /// Hands the leadership over, to the given voter or to the one that is furthest; returns who
-    /// leads now.
+    /// Transfers leadership to `to`, or by default to the most up-to-date voter. Returns the new leader's id.
     ///
     /// # Errors
     /// [`TransferError`].

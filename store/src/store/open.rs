@@ -1,4 +1,4 @@
-//! Opening the store: checkpoint, log, replay, threads.
+//! Opens the store: loads the checkpoint, opens the log, and starts the threads that replay it.
 
 use std::sync::mpsc::{SyncSender, channel, sync_channel};
 use std::sync::{Arc, Mutex};
@@ -16,14 +16,14 @@ use crate::log::{self, Base, Log, LogView, Preparer};
 use crate::raft::{Applier, Driver, Inbox, Keeper, Kept, Node, Shared, Task, Unfinished, Writer};
 use crate::snapshot::StateAt;
 
-/// A group of one replays its log within this, or something is wrong with it.
+/// Timeout for a single-member group to replay its log and become ready.
 const READY_LIMIT: Duration = Duration::from_secs(120);
-/// A killed server lets go of its directory only when its last write to the disk is done.
+/// How long to wait for the directory lock. A killed server releases it only after its last disk write completes.
 const LOCK_LIMIT: Duration = Duration::from_secs(2);
 const LOCK_RETRY: Duration = Duration::from_millis(20);
-/// Entries that are looked through at once when a log is opened.
+/// Batch size for scanning log entries at startup.
 const SCAN_BYTES: u64 = 4 << 20;
-/// Tasks that wait for the keeper; one more state would only be older when its turn comes.
+/// Capacity of the checkpoint task queue. Further states would only go stale while they wait.
 const TASKS_QUEUED: usize = 1;
 
 pub(super) fn resume(
@@ -39,26 +39,26 @@ pub(super) fn resume(
     Ok(inner)
 }
 
-/// What the directory of a stopped member holds.
+/// The contents of a stopped member's directory.
 pub struct Stopped {
-    /// Its log.
+    /// The member's Raft log.
     pub log: Log,
-    /// The state to go on from.
+    /// The state to resume from: that of the newest checkpoint, or empty.
     pub at: StateAt,
-    /// The newest checkpoint.
+    /// The position of the newest checkpoint.
     newest: Option<Mark>,
     /// See [`Applier::plain_until`].
     plain_until: Option<u64>,
-    /// The group has this member only.
+    /// Whether this member is the group's only voter.
     alone: bool,
-    /// Keeps others out of the directory.
+    /// The lock that keeps other processes out of the directory.
     pub lock: Box<dyn Send + Sync>,
 }
 
-/// Reads what the directory of a stopped member holds.
+/// Locks and reads the directory of a stopped member.
 ///
 /// # Errors
-/// [`OpenError`], worded for the administrator.
+/// [`OpenError`], with a message for the operator.
 pub fn read(config: &mut StoreConfig) -> Result<Stopped, OpenError> {
     let lock = lock(config)?;
     let checkpoint = config.checkpoints.load().map_err(OpenError::Checkpoint)?;
@@ -113,7 +113,7 @@ fn restore(checkpoint: Option<Checkpoint>) -> Result<(State, Option<Mark>), Open
     Ok((State::restore(Revision(mark.revision), objects), Some(mark)))
 }
 
-/// Opens the log and sees to it that it continues the checkpoint.
+/// Opens the log and makes sure that it continues from the checkpoint.
 fn open_log(config: &StoreConfig, mark: Option<&Mark>) -> Result<Log, OpenError> {
     let mut conf_state = ConfState::default();
     conf_state.voters.clone_from(&config.founders);
@@ -143,12 +143,12 @@ fn open_log(config: &StoreConfig, mark: Option<&Mark>) -> Result<Log, OpenError>
     let replaced =
         mark.index <= last && view.term(mark.index).map_err(OpenError::Raft)? != mark.term;
     if mark.index > last || replaced {
-        // A snapshot from the leader was stored, and the power failed before the log was told. What
-        // it holds was committed, so whatever the log has instead never was.
+        // A snapshot from the leader was stored, but the server crashed before the log was updated. The snapshot is
+        // committed, so any conflicting log entries never were.
         tracing::warn!(
             index = mark.index,
             last,
-            "the raft log continues behind the checkpoint"
+            "the raft log does not match the newest checkpoint; resetting it to start there"
         );
         let mut hard_state = view.hard_state();
         if hard_state.term < mark.term {
@@ -161,7 +161,7 @@ fn open_log(config: &StoreConfig, mark: Option<&Mark>) -> Result<Log, OpenError>
     Ok(log)
 }
 
-/// Tells raft where to start; returns whether the group has this member only.
+/// Sets Raft's start position. Returns whether this member is the group's only voter.
 fn start_at(log: &Log, mark: Option<&Mark>, member: u64) -> Result<bool, OpenError> {
     let view = log.view();
     if let Some(mark) = mark {
@@ -171,12 +171,12 @@ fn start_at(log: &Log, mark: Option<&Mark>, member: u64) -> Result<bool, OpenErr
     if conf_state.voters != [member] || !conf_state.voters_outgoing.is_empty() {
         return Ok(false);
     }
-    // Others may have been let in since the checkpoint.
+    // Other members may have joined since the checkpoint.
     let from = mark.map_or(view.base().index, |mark| mark.index) + 1;
     Ok(!changes_members(&view, from).map_err(OpenError::Raft)?)
 }
 
-/// Whether the log changes the members from an index on.
+/// Whether the log contains a membership change at index `from` or later.
 fn changes_members(view: &LogView, mut from: u64) -> raft::Result<bool> {
     let end = view.last() + 1;
     while from < end {
@@ -225,7 +225,7 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
         format: Mutex::new((None, skiff_engine::FORMAT)),
         threads: Mutex::new(threads),
     };
-    // In the order in which they end.
+    // Listed in the order in which they exit.
     let handles = [
         parts.driver.start(),
         parts.applier.start(),
@@ -241,7 +241,7 @@ fn start(parts: Parts) -> Result<Inner, OpenError> {
     Ok(inner)
 }
 
-/// Connects the parts of a store with what its directory holds.
+/// Builds and connects the parts of a store from the contents of its directory.
 pub(crate) fn connect(
     config: StoreConfig,
     stopped: Stopped,
@@ -252,7 +252,7 @@ pub(crate) fn connect(
     view.set_snapshots(shared.clone());
     let node = Node::new(config.member, view.clone(), applied, config.elections)
         .map_err(OpenError::Raft)?;
-    // Who this member is can be asked before its thread has done anything.
+    // Fill in the status now, because it may be read before the driver thread runs.
     node.fill_status(&mut shared.status_mut());
     let inbox = Arc::new(Inbox::default());
     let kept = Arc::new(Kept::of(&stopped.at.state));
@@ -310,7 +310,7 @@ pub(crate) fn connect(
     })
 }
 
-/// Where a state without a checkpoint stands.
+/// The log position of the initial state when there is no checkpoint.
 fn beginning(base: &Base) -> Mark {
     let (index, term, conf_state) = (base.index, base.term, base.conf_state.clone());
     Mark {

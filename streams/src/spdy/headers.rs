@@ -1,4 +1,4 @@
-//! SPDY's blocks of headers. All blocks of one direction form one zlib stream with a preset dictionary.
+//! SPDY header blocks. All blocks in one direction form a single zlib stream with a preset dictionary.
 
 use std::collections::BTreeMap;
 
@@ -6,12 +6,12 @@ use bytes::Buf as _;
 use miniz_oxide::inflate::stream::{InflateState, inflate};
 use miniz_oxide::{DataFormat, MZFlush};
 
-/// An inflated block must be shorter. Clients send three short headers.
+/// Size limit of a decompressed block. Clients only send three short headers.
 const BLOCK_MAX: usize = 4096;
-/// The head of a zlib stream: two bytes of settings, and the checksum of the dictionary.
+/// The zlib stream header: two bytes of flags, and the dictionary's checksum.
 const ZLIB_HEAD: [u8; 6] = [0x78, 0xbb, 0xe3, 0xc6, 0xa7, 0xc2];
 
-/// The dictionary of the SPDY/3 specification (2.6.10.1) begins with these words, each behind its length.
+/// The first part of the SPDY/3 dictionary (specification, 2.6.10.1). In the dictionary, each word has a length prefix.
 const WORDS: &str = "\
     options,head,post,put,delete,trace,accept,accept-charset,accept-encoding,accept-language,\
     accept-ranges,age,allow,authorization,cache-control,connection,content-base,content-encoding,\
@@ -31,7 +31,7 @@ const TAIL: &str = "\
     application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age=gzip,deflate,\
     sdchcharset=utf-8charset=iso-8859-1,utf-,*,enq=0.";
 
-/// Reads the blocks of one connection.
+/// Decompresses the header blocks of one connection.
 pub(super) struct Inflater(Box<InflateState>);
 
 impl Default for Inflater {
@@ -41,14 +41,15 @@ impl Default for Inflater {
 }
 
 impl Inflater {
-    /// The headers of the next block; `None` if it is damaged or too long.
+    /// Decodes the next header block; `None` if it is corrupt or too long.
     pub(super) fn read(
         &mut self,
         mut block: &[u8],
         is_first: bool,
     ) -> Option<BTreeMap<String, String>> {
         if is_first {
-            // The library takes no dictionary. Earlier output has the same effect.
+            // The inflate library has no preset dictionary support. Inflating the dictionary first has the same
+            // effect.
             self.inflate(&stored(&dictionary()))?;
             block = block.get(ZLIB_HEAD.len()..)?;
         }
@@ -66,7 +67,7 @@ impl Inflater {
 
     fn inflate(&mut self, mut block: &[u8]) -> Option<Vec<u8>> {
         let (mut plain, mut length) = (vec![0; BLOCK_MAX], 0);
-        // The library returns early where its window wraps around.
+        // Loop, because the library returns early when its window wraps around.
         loop {
             let step = inflate(&mut self.0, block, plain.get_mut(length..)?, MZFlush::Sync);
             block = block.get(step.bytes_consumed..)?;
@@ -79,13 +80,13 @@ impl Inflater {
     }
 }
 
-/// A block without headers. The empty deflate block at its end makes the client's inflater hand it out.
+/// Encodes a block with no headers. The trailing empty deflate block makes the client's inflater flush it.
 pub(super) fn none(is_first: bool) -> Vec<u8> {
     let head: &[u8] = if is_first { &ZLIB_HEAD } else { &[] };
     [head, &stored(&[0; 4]), &stored(&[])].concat()
 }
 
-/// A deflate block that holds bytes uncompressed.
+/// Encodes bytes as a stored (uncompressed) deflate block.
 fn stored(bytes: &[u8]) -> Vec<u8> {
     let [low, high, ..] = bytes.len().to_le_bytes();
     [&[0, low, high, !low, !high], bytes].concat()

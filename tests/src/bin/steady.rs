@@ -1,5 +1,5 @@
-//! `steady CLIENTS PACE_MS NAME,keep|new,HOST:PORT,PATH[,HOST]…`: a steady HTTP load until its input
-//! is closed; then the accounts of all streams as JSON.
+//! `steady CLIENTS PACE_MS NAME,keep|new,HOST:PORT,PATH[,HOST]…`: generates a steady HTTP load until stdin is closed,
+//! then prints the statistics of each stream as JSON.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,5 @@
-//! An HTTP proxy in front of an S3 server that throttles and injects faults. It serves one request for each connection.
+//! An HTTP proxy in front of an S3 server that throttles requests and injects faults. It serves one request per
+//! connection.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
@@ -9,31 +10,31 @@ use std::time::{Duration, Instant};
 
 use crate::wait;
 
-/// A request as the proxy saw it.
+/// A request recorded by the proxy.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// `create`, `part N`, `complete`, `abort`, `get` or `head`.
+    /// The S3 operation: `create`, `part N`, `complete`, `abort`, `get` or `head`.
     pub call: String,
     /// `/BUCKET/KEY`.
     pub path: String,
-    /// With names in lower case.
+    /// The request headers, with lowercase names.
     pub headers: BTreeMap<String, String>,
-    /// How many requests with this call and path came before.
+    /// The number of earlier requests with the same operation and path.
     pub earlier: usize,
-    /// When it came.
+    /// When the request arrived.
     pub at: Instant,
 }
 
-/// What happens to a request.
+/// The fault to inject into a request.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
-    /// It is passed on.
+    /// The request is forwarded unchanged.
     None,
-    /// The proxy answers with this status and S3 error code. A 503 has `Retry-After: 2`.
+    /// The proxy responds with this status and S3 error code. A 503 includes `Retry-After: 2`.
     Error(u16, &'static str),
-    /// The connection breaks after so many bytes of the request's body.
+    /// The connection is closed after this many bytes of the request body.
     CutRequest(u64),
-    /// The server does the work, and the connection breaks after so many bytes of its response.
+    /// The server processes the request, but the connection is closed after this many bytes of the response.
     CutResponse(u64),
 }
 
@@ -44,7 +45,7 @@ pub struct Proxy {
     shared: Arc<Shared>,
 }
 
-/// The fault for a request, and its speed in bytes per second.
+/// Chooses a request's fault and its optional rate limit in bytes per second.
 type Rule = dyn Fn(&Request) -> (Fault, Option<u64>) + Send + Sync;
 
 struct Shared {
@@ -54,10 +55,10 @@ struct Shared {
 }
 
 impl Proxy {
-    /// Listens at an address of this machine. The request waits while `rule` runs.
+    /// Starts a proxy on the local IP `address`. Each request is held while `rule` runs.
     ///
     /// # Panics
-    /// If there is no port.
+    /// If no port can be bound.
     pub fn start(
         address: &str,
         upstream: &str,
@@ -74,20 +75,20 @@ impl Proxy {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let shared = Arc::clone(&served);
-                // The client reports a broken connection.
+                // Ignore errors: the client under test reports a broken connection.
                 thread::spawn(move || drop(shared.serve(&client)));
             }
         });
         Self { endpoint, shared }
     }
 
-    /// The requests so far for a path whose call begins with `call`.
+    /// The recorded requests for `path` whose operation starts with `call`.
     ///
     /// # Panics
-    /// If the proxy has panicked.
+    /// If a proxy thread has panicked.
     #[must_use]
     pub fn seen(&self, path: &str, call: &str) -> Vec<Request> {
-        let seen = self.shared.seen.lock().expect("the requests");
+        let seen = self.shared.seen.lock().expect("the lock is not poisoned");
         let is_wanted = |one: &&Request| one.path == path && one.call.starts_with(call);
         seen.iter().filter(is_wanted).cloned().collect()
     }
@@ -129,7 +130,7 @@ impl Shared {
         if body.limit() > 0 {
             return server.shutdown(Shutdown::Both);
         }
-        // The response begins when the work is done.
+        // Wait for the response to begin, so that the server has finished its work before any cut.
         server.peek(&mut [0])?;
         pump(server.take(limit), client, rate)
     }
@@ -146,7 +147,7 @@ impl Shared {
             _ => method.to_lowercase(),
         };
         let headers = head.iter().filter_map(|line| line.split_once(": "));
-        let mut seen = self.seen.lock().expect("the requests");
+        let mut seen = self.seen.lock().expect("the lock is not poisoned");
         let is_same = |one: &&Request| one.call == call && one.path == path;
         let request = Request {
             earlier: seen.iter().filter(is_same).count(),

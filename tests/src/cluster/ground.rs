@@ -1,5 +1,4 @@
-//! The machine's own network under a test's cluster: a range of addresses that nobody else has, and
-//! nothing left of it at the end.
+//! Allocates address ranges and ports for test clusters on this machine's network, and cleans up their firewall rules.
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,20 +8,19 @@ use std::process::Command;
 use crate::claim;
 use crate::skiff::run;
 
-/// Tests take the ranges `10.N.0.0/16` with these numbers.
+/// The values of `N` in the pod ranges `10.N.0.0/16` that tests use.
 const RANGES: Range<u16> = 128..228;
 
-/// Below the node ports, and below those that the kernel gives to whoever asks for any.
+/// The ports that tests use: below the node port range and the kernel's ephemeral port range.
 const PORTS: Range<u16> = 20000..30000;
 
-/// The range for services; they are translated on the way out of each pod, so that several clusters
-/// may have the same.
+/// The Service CIDR. Clusters can share it, because Service addresses are translated as packets leave each pod.
 pub(super) const SERVICES: &str = "10.43.0.0/16";
 
-/// A range for pods that no route of this machine leads into.
+/// Reserves a pod range that no route on this machine covers.
 ///
 /// # Panics
-/// If all of them are taken.
+/// If all ranges are taken.
 #[must_use]
 pub fn free_range() -> String {
     let routes = run(Command::new("ip").args(["-4", "route", "show", "table", "all"])).out;
@@ -30,14 +28,14 @@ pub fn free_range() -> String {
     format!("10.{}.0.0/16", claim::first("range", free))
 }
 
-/// An address at which nobody listens, and which no other test gets.
+/// Reserves a loopback address with an unused port, which no other test will get.
 ///
 /// # Panics
 /// If the machine has no free port.
 #[must_use]
 pub fn free_address() -> String {
     loop {
-        // Claimed first: to try a port takes it away from its owner for a moment.
+        // Reserve the port before testing it, because the test bind would briefly take it from its owner.
         let port = claim::first("port", claim::rotated(PORTS));
         if TcpListener::bind(("0.0.0.0", port)).is_ok() {
             return format!("127.0.0.1:{port}");
@@ -45,8 +43,8 @@ pub fn free_address() -> String {
     }
 }
 
-/// Removes what the agents of a cluster have left in this process's network namespace, which serves
-/// pods that are gone, and their notes.
+/// Removes the nftables tables, iptables rules and state files that a cluster's agents left in this process's network
+/// namespace.
 pub(super) fn forget_network(instance: &str, pods: &str) {
     let tables = run(Command::new("nft").args(["list", "tables", "ip"])).out;
     let prefix = format!("{instance}-");
@@ -58,7 +56,7 @@ pub(super) fn forget_network(instance: &str, pods: &str) {
     }
     let notes = fs::read_dir("/run/skiff").into_iter().flatten().flatten();
     for note in notes.filter(|note| note.file_name().to_string_lossy().starts_with(&prefix)) {
-        // Another test may have removed it as an abandoned one's.
+        // Ignore errors: another test may already have removed the file as abandoned.
         fs::remove_file(note.path()).unwrap_or_default();
     }
     for table in ["filter", "raw"] {

@@ -1,18 +1,18 @@
-//! Resolvers outlive their agents, as they should; they must not outlive a test.
+//! Kills the agents' DNS servers at the end of a test. They are designed to outlive their agents.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How deep an agent's folder may lie: `dev/agents/NODE/dns`.
+/// The maximum depth of a DNS server's directory, as in `dev/agents/NODE/dns`.
 const DEPTH: usize = 4;
 
-/// Ends the resolvers of all agents below a folder.
+/// Kills the DNS servers of all agents under a directory.
 pub(super) fn end_all(folder: &Path) {
     for dir in found(folder, DEPTH) {
         if let Some(pid) = running(&dir) {
-            // One that has just ended by itself is what was wanted.
+            // Ignore errors: the process may already have exited.
             kill_process(pid, Signal::KILL).unwrap_or_default();
         }
     }
@@ -32,7 +32,7 @@ fn found(folder: &Path, depth: usize) -> Vec<PathBuf> {
     all
 }
 
-/// The process of a folder, by its file and by its command line: ids are used again.
+/// The pid of the DNS server for `dir`, from its pid file. Checks the command line too, because pids are reused.
 #[must_use]
 pub(super) fn running(dir: &Path) -> Option<Pid> {
     let pid = fs::read_to_string(dir.join("pid")).ok()?;

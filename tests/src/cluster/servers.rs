@@ -1,4 +1,4 @@
-//! Clusters of several servers: the first founds the cluster, the others join it.
+//! Test clusters with several servers. The first server creates the cluster and the others join it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -15,44 +15,45 @@ use crate::skiff::{self, Said};
 use crate::slowdisk::SlowDisk;
 use crate::{wait, writers};
 
-/// A server that joined.
+/// A server that joined the cluster after the first one.
 pub struct Joined {
-    /// Its name in the cluster.
+    /// The server's member name.
     pub name: String,
-    /// Where it listens.
+    /// The server's listen address.
     pub address: String,
-    /// Its data.
+    /// The server's data directory.
     pub data: PathBuf,
-    /// The process.
+    /// The server's process.
     pub process: Process,
     args: Vec<String>,
 }
 
 impl Cluster {
-    /// So many servers, all of them voters, and no node.
+    /// Starts `count` voting servers and no nodes.
     #[must_use]
     pub fn servers(count: usize) -> Self {
         Self::founded_on(Ground::Here, count)
     }
 
-    /// A server on each of some hosts, all of them voters.
+    /// Starts one voting server on each host.
     #[must_use]
     pub fn servers_on(hosts: Hosts) -> Self {
         let count = hosts.count();
         Self::founded_on(Ground::Hosts(hosts), count)
     }
 
-    /// One server on the first of some hosts.
+    /// Starts one server on the first host.
     #[must_use]
     pub fn server_on(hosts: Hosts) -> Self {
         Self::founded_on(Ground::Hosts(hosts), 1)
     }
 
-    /// Starts an agent on a host, with the Engine there and further flags.
+    /// Starts an agent on host `number`, with that host's Docker daemon and extra flags.
     pub fn add_agent_on(&mut self, number: usize, name: &str, engine: &Engine, flags: &[&str]) {
         let mut command = self.hosts().command(number, &skiff::binary());
         command.args(self.agent_args(name));
-        // Test hosts share this machine's disk, however full it is, and cannot pull an image again.
+        // Disable image garbage collection: test hosts share this machine's possibly full disk, and cannot pull images
+        // again.
         command.env("SKIFF_IMAGE_GC_HIGH_THRESHOLD", "100");
         if let Some(host) = &engine.host {
             command.args(["--docker-host", host]);
@@ -61,14 +62,14 @@ impl Cluster {
         self.start_agent(name, &mut command);
     }
 
-    /// So many servers with a slow disk, all of them voters.
+    /// Starts `count` voting servers with a slow disk.
     #[must_use]
     pub fn servers_on_slow_disk(disk: SlowDisk, count: usize) -> Self {
         Self::founded_on(Ground::SlowDisk(disk), count)
     }
 
     fn founded_on(ground: Ground, count: usize) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let data = folder.path().join("server");
         let mut cluster = Self::start("server", &data, folder, &[], ground);
         for _ in 1..count {
@@ -78,48 +79,50 @@ impl Cluster {
         cluster
     }
 
-    /// The hosts on which the servers run.
+    /// The simulated hosts on which the servers run.
     ///
     /// # Panics
-    /// If they all run on this one.
+    /// If the servers run directly on this machine.
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         match &self.ground {
             Ground::Hosts(hosts) => hosts,
-            Ground::Here | Ground::SlowDisk(_) => panic!("the servers share this host"),
+            Ground::Here | Ground::SlowDisk(_) => {
+                panic!("the servers do not run on simulated hosts")
+            }
         }
     }
 
-    /// How many servers there are.
+    /// The number of servers.
     #[must_use]
     pub fn count(&self) -> usize {
         1 + self.joined.len()
     }
 
-    /// Whether a server has its data, as it has from its first start until [`Self::lose_server`].
+    /// Whether a server still has its data directory, that is, [`Self::lose_server`] has not removed it.
     fn is_kept(&self, number: usize) -> bool {
         self.kubeconfig_of(number).is_file()
     }
 
-    /// The first server that has its data.
+    /// The number of the first server that still has its data directory.
     pub(super) fn first_kept(&self) -> usize {
         let mut kept = (0..self.count()).filter(|number| self.is_kept(*number));
         kept.next().unwrap_or_default()
     }
 
-    /// Loses a server for good, with its disk.
+    /// Simulates the permanent loss of a server: kills it and deletes its data.
     ///
     /// # Panics
-    /// If its data can't be removed.
+    /// If the data cannot be deleted.
     pub fn lose_server(&mut self, number: usize) {
         self.process(number).kill();
-        fs::remove_dir_all(self.data_of(number)).expect("lose the disk");
+        fs::remove_dir_all(self.data_of(number)).expect("delete the data directory");
     }
 
-    /// Starts another server that joins by the token of one that is there; returns its number.
+    /// Starts a new server that joins with an existing server's token, and returns its number.
     ///
     /// # Panics
-    /// If that one wrote no token for servers.
+    /// If the existing server has not written a server token.
     pub fn join_server(&mut self) -> usize {
         let number = self.count();
         let name = format!("{}-s{number}", self.prefix);
@@ -162,7 +165,7 @@ impl Cluster {
         Process::start(name, command.args(args), self.folder.path())
     }
 
-    /// Starts a server that has ended again, with the same arguments.
+    /// Restarts a stopped server with the same arguments.
     ///
     /// # Panics
     /// If there is no such server.
@@ -179,7 +182,7 @@ impl Cluster {
         self.joined[at].process = process;
     }
 
-    /// A server's process; 0 is the first.
+    /// A server's process. The first server has number 0.
     ///
     /// # Panics
     /// If there is no such server.
@@ -210,7 +213,7 @@ impl Cluster {
         }
     }
 
-    /// Where a server listens.
+    /// A server's listen address.
     ///
     /// # Panics
     /// If there is no such server.
@@ -227,25 +230,25 @@ impl Cluster {
         }
     }
 
-    /// `skiff ARGS…` as the admin, asking one server; `line` is split at spaces.
+    /// Runs `skiff` as the admin against one server. `line` is split at spaces into arguments.
     #[must_use]
     pub fn skiff_at(&self, number: usize, line: &str) -> Said {
         skiff::skiff(&self.kubeconfig_of(number), line)
     }
 
-    /// The kubeconfig that a server wrote: it names that server.
+    /// The admin kubeconfig that a server wrote, which points to that server.
     #[must_use]
     pub fn kubeconfig_of(&self, number: usize) -> PathBuf {
         self.data_of(number).join("admin.kubeconfig")
     }
 
-    /// The admin, asking one server.
+    /// The admin's credentials for one server.
     #[must_use]
     pub fn identity_of(&self, number: usize) -> Identity {
         Identity::of(&self.kubeconfig_of(number))
     }
 
-    /// The API of one server, as the admin.
+    /// An API client with admin rights for one server.
     #[must_use]
     pub fn api_of(&self, number: usize) -> Api {
         Api::new(self.identity_of(number))
@@ -260,15 +263,15 @@ impl Cluster {
         urls.join(",")
     }
 
-    /// Waits until a server answers that it is ready.
+    /// Waits until a server's `/readyz` succeeds.
     ///
     /// # Panics
-    /// If it ends instead, or takes too long.
+    /// If the server exits or the wait times out.
     pub fn wait_for_server(&mut self, number: usize) {
         let kubeconfig = self.kubeconfig_of(number);
         wait::until(&format!("server {number} is ready"), UP_MAX, || {
             let process = self.process(number);
-            assert!(process.runs(), "server {number} ended:\n{}", process.log());
+            assert!(process.runs(), "server {number} exited:\n{}", process.log());
             if !kubeconfig.is_file() {
                 return Err("no admin.kubeconfig yet".to_owned());
             }
@@ -281,14 +284,14 @@ impl Cluster {
         });
     }
 
-    /// Waits until so many servers vote, as any running server sees it.
+    /// Waits until a running server reports exactly `count` voters.
     pub fn wait_for_voters(&self, count: usize) {
-        wait::until(&format!("{count} servers vote"), UP_MAX, || {
+        wait::until(&format!("{count} servers are voters"), UP_MAX, || {
             let status = self.status()?;
             let voters = members(&status)
                 .filter(|member| member["role"] == "leader" || member["role"] == "voter")
                 .count();
-            // As long as a change is in its joint phase, the quorum before it counts as well.
+            // Also wait for the joint consensus phase to end, because the old quorum still applies during it.
             if voters == count && status["changing"] == false {
                 Ok(())
             } else {
@@ -297,10 +300,11 @@ impl Cluster {
         });
     }
 
-    /// Waits until every server that has its data by itself has all that was acknowledged, whole, and the same.
+    /// Waits until the local state of every remaining server contains all acknowledged writes intact, and all states
+    /// are equal.
     pub fn wait_until_all_agree(&self, acknowledged: &BTreeSet<String>) {
         let local = format!("{}?resourceVersion=0", writers::CONFIG_MAPS);
-        wait::until("all servers hold the same", UP_MAX, || {
+        wait::until("all servers have the same data", UP_MAX, || {
             let lists: Vec<Value> = (0..self.count())
                 .filter(|number| self.is_kept(*number))
                 .map(|number| self.api_of(number).get(&local))
@@ -313,15 +317,15 @@ impl Cluster {
             if contents.windows(2).all(|pair| pair[0] == pair[1]) {
                 Ok(())
             } else {
-                Err("they differ".to_owned())
+                Err("the servers' data differs".to_owned())
             }
         });
     }
 
-    /// What the first server that answers says of the cluster.
+    /// The cluster status from the first server that responds.
     ///
     /// # Errors
-    /// None answers.
+    /// If no server responds successfully.
     pub fn status(&self) -> Result<Value, String> {
         let mut last = String::new();
         for number in (0..self.count()).filter(|number| self.is_kept(*number)) {
@@ -339,7 +343,7 @@ impl Cluster {
 
     /// Waits until there is a leader and returns its number.
     pub fn leader(&self) -> usize {
-        wait::until("a server leads", UP_MAX, || {
+        wait::until("there is a leader", UP_MAX, || {
             let status = self.status()?;
             let leader = members(&status).find(|member| member["role"] == "leader");
             let address = leader.map(|member| member["address"].clone());
@@ -359,7 +363,7 @@ impl Cluster {
     }
 }
 
-/// The members in a cluster's status.
+/// The members listed in a cluster status.
 pub fn members(status: &Value) -> impl Iterator<Item = &Value> {
     status["members"].as_array().into_iter().flatten()
 }

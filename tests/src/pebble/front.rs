@@ -1,5 +1,5 @@
-//! An HTTPS proxy in front of Pebble, one request for each connection. It passes the `Host` header on, so the URLs
-//! that Pebble hands out lead back to it.
+//! An HTTPS proxy in front of Pebble that serves one request per connection. It forwards the `Host` header, so the URLs
+//! that Pebble returns point to the proxy.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -14,29 +14,29 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-/// What happens to one request.
+/// A fault to inject into one request.
 #[derive(Clone, Copy, Debug)]
 pub enum Fault {
-    /// It is answered with this status, type of problem and `Retry-After`, and never reaches Pebble.
+    /// The proxy responds with this status, ACME problem type and `Retry-After`. The request never reaches Pebble.
     Problem(u16, &'static str, Option<u32>),
-    /// Pebble carries it out, and the connection closes instead of a response.
+    /// Pebble processes the request, but the connection closes without a response.
     LostResponse,
 }
 
-/// A request that arrived.
+/// A request recorded by the proxy.
 #[derive(Clone, Debug)]
 pub struct Seen {
-    /// When.
+    /// When the request arrived.
     pub at: Instant,
-    /// The payload of its JWS; null if there is none.
+    /// The payload of the request's JWS; null if there is none.
     pub payload: Value,
     path: String,
 }
 
-/// The proxy; it ends with the test's process.
+/// The proxy. It runs until the test process exits.
 #[derive(Clone)]
 pub struct Front {
-    /// Where it listens.
+    /// The listen address.
     pub address: SocketAddr,
     pebble: String,
     server: Arc<ServerConfig>,
@@ -56,21 +56,21 @@ impl Front {
         let key = PrivatePkcs8KeyDer::from(tls.signing_key.serialize_der());
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .expect("usual versions")
+            .expect("the default TLS versions are supported")
             .with_no_client_auth()
             .with_single_cert(vec![tls.cert.der().clone()], key.into());
         let mut roots = rustls::RootCertStore::empty();
         roots.add(tls.cert.der().clone()).expect("a usable root");
         let client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .expect("usual versions")
+            .expect("the default TLS versions are supported")
             .with_root_certificates(roots)
             .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let front = Self {
             address: listener.local_addr().expect("the port's address"),
             pebble: pebble.to_owned(),
-            server: Arc::new(server.expect("the key fits")),
+            server: Arc::new(server.expect("the key matches the certificate")),
             client: Arc::new(client),
             state: Arc::default(),
         };
@@ -84,12 +84,12 @@ impl Front {
         front
     }
 
-    /// Applies a fault to one further request whose path begins like this.
+    /// Injects a fault into the next request whose path starts with `path`.
     pub fn inject(&self, path: &'static str, fault: Fault) {
         self.lock().faults.push((path, fault));
     }
 
-    /// The requests so far whose path begins like this.
+    /// The recorded requests whose path starts with `path`.
     #[must_use]
     pub fn seen(&self, path: &str) -> Vec<Seen> {
         let mut seen = self.lock().seen.clone();
@@ -101,7 +101,7 @@ impl Front {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a request, and takes the fault that is meant for it.
+    /// Records a request, and removes and returns the pending fault that matches it.
     fn record(&self, head: &str, body: &[u8]) -> Option<Fault> {
         let path = head.split(' ').nth(1)?.to_owned();
         let jws: Value = serde_json::from_slice(body).unwrap_or_default();

@@ -1,43 +1,43 @@
-//! What became of the requests of one stream.
+//! The request statistics of one load stream.
 
 use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
-/// Failures told one by one; more of them are only counted.
+/// The maximum number of failures recorded in detail. Further failures are only counted.
 const TOLD_MAX: usize = 2000;
 
-/// A request that got no good answer.
+/// A failed request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// When it was sent, in milliseconds of the calendar.
+    /// When the request was sent, as Unix time in milliseconds.
     pub sent_ms: u64,
-    /// How long it took to fail, in milliseconds.
+    /// How long the request took to fail, in milliseconds.
     pub took_ms: u64,
-    /// Why.
+    /// The error message.
     pub why: String,
 }
 
-/// What became of the requests of one stream.
+/// The request statistics of one load stream.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Account {
-    /// Requests sent.
+    /// The number of requests sent.
     pub sent: u64,
-    /// Those without a good answer.
+    /// The number of failed requests.
     pub failed: u64,
-    /// Half of the good answers came within this, in milliseconds.
+    /// The median latency of successful requests, in milliseconds.
     pub p50_ms: f64,
-    /// 99 of 100 good answers came within this, in milliseconds.
+    /// The 99th percentile latency of successful requests, in milliseconds.
     pub p99_ms: f64,
-    /// The failures, oldest first, up to some number.
+    /// Details of the first failures, oldest first.
     pub failures: Vec<Failure>,
-    /// Good answers' times, in microseconds; empty once the account is closed.
+    /// The latencies of successful requests, in microseconds. Emptied once the percentiles are computed.
     #[serde(skip)]
     times: Vec<u32>,
 }
 
 impl Account {
-    /// Enters one request.
+    /// Records one request.
     pub fn enter(&mut self, sent: SystemTime, took: Duration, outcome: Result<(), String>) {
         self.sent += 1;
         let Err(why) = outcome else {
@@ -55,7 +55,7 @@ impl Account {
         }
     }
 
-    /// Adds another client's.
+    /// Merges in the statistics of another client.
     pub fn add(&mut self, other: Self) {
         self.sent += other.sent;
         self.failed += other.failed;
@@ -64,7 +64,7 @@ impl Account {
         self.times.extend(other.times);
     }
 
-    /// Works out the quantiles.
+    /// Computes the percentiles and discards the individual latencies.
     pub fn close(&mut self) {
         self.times.sort_unstable();
         let at = |share: usize| {
@@ -75,14 +75,14 @@ impl Account {
         self.times = Vec::new();
     }
 
-    /// The failures of requests that were sent at this time or later.
+    /// The failures of requests that were sent at or after `since_ms`.
     pub fn failures_since(&self, since_ms: u64) -> impl Iterator<Item = &Failure> {
         let since = move |failure: &&Failure| failure.sent_ms >= since_ms;
         self.failures.iter().filter(since)
     }
 }
 
-/// Milliseconds of the calendar.
+/// Unix time in milliseconds.
 pub(super) fn millis(time: SystemTime) -> u64 {
     let since = time
         .duration_since(SystemTime::UNIX_EPOCH)

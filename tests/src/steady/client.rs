@@ -1,4 +1,4 @@
-//! One stream of requests: some clients at a steady pace, over kept or over new connections.
+//! The client of a load stream: sends requests at a steady rate, over keep-alive or new connections.
 
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use tokio::net::TcpStream;
 
 use super::account::Account;
 
-/// A request that takes longer has failed.
+/// The timeout of a request.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 
-/// What one stream sends: `NAME,keep|new,HOST:PORT,PATH[,HOST-HEADER]`.
+/// The definition of a load stream: `NAME,keep|new,HOST:PORT,PATH[,HOST-HEADER]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stream {
-    /// What its account is called.
+    /// The name under which the stream's statistics are reported.
     pub name: String,
-    /// Whether a connection carries many requests, or each request has its own.
+    /// Whether to reuse connections. If false, each request opens a new one.
     pub keep: bool,
-    /// Where to connect.
+    /// The address to connect to.
     pub address: String,
-    /// What to ask for.
+    /// The path to request.
     pub path: String,
-    /// The `Host` header; the address if none is given.
+    /// The `Host` header; defaults to `address`.
     pub host: Option<String>,
 }
 
@@ -37,7 +37,11 @@ impl FromStr for Stream {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut parts = text.split(',').map(str::to_owned);
-        let mut part = |what: &str| parts.next().ok_or_else(|| format!("{text}: no {what}"));
+        let mut part = |what: &str| {
+            parts
+                .next()
+                .ok_or_else(|| format!("{text}: missing {what}"))
+        };
         let name = part("name")?;
         let keep = match part("keep|new")?.as_str() {
             "keep" => true,
@@ -65,14 +69,14 @@ impl std::fmt::Display for Stream {
     }
 }
 
-/// Sends requests, one each `pace`, until `stop`; a late answer delays the next request.
+/// Sends requests at the given interval until `stop` is set. A slow response delays the next request.
 pub(super) async fn drive(stream: Stream, pace: Duration, stop: Arc<AtomicBool>) -> Account {
     let mut account = Account::default();
     let mut open = None;
     while !stop.load(Ordering::Relaxed) {
         let (sent, began) = (SystemTime::now(), Instant::now());
         let asked = tokio::time::timeout(ANSWER_MAX, ask(&stream, &mut open)).await;
-        let outcome = asked.unwrap_or_else(|_| Err("no answer in time".to_owned()));
+        let outcome = asked.unwrap_or_else(|_| Err("timed out".to_owned()));
         let took = began.elapsed();
         if outcome.is_err() || !stream.keep {
             open = None;
@@ -91,7 +95,7 @@ async fn ask(stream: &Stream, open: &mut Option<Sender>) -> Result<(), String> {
             Some(sender) => (sender, false),
             None => (dial(&stream.address).await?, true),
         };
-        // A connection that its server has closed in order takes nothing more: nothing was sent.
+        // The server has closed this idle connection. Nothing was sent, so it is safe to retry on a new one.
         if sender.ready().await.is_err() && !fresh {
             continue;
         }
@@ -124,12 +128,12 @@ async fn dial(address: &str) -> Result<Sender, String> {
     let (sender, connection) = http1::handshake(TokioIo::new(tcp))
         .await
         .map_err(|err| words(&err))?;
-    // Its errors come back through the sender.
+    // Connection errors are reported through `sender`.
     tokio::spawn(connection);
     Ok(sender)
 }
 
-/// An error with what is beneath it.
+/// Formats an error with its chain of sources.
 fn words(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut below = error.source();

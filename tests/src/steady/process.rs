@@ -1,5 +1,4 @@
-//! The load as a process: started on a host, ended by closing its input, its accounts read from its
-//! output.
+//! Runs the load generator as a child process. Closing its stdin stops it, and it then prints its statistics to stdout.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -12,17 +11,17 @@ use std::time::Duration;
 use super::account::Account;
 use super::client::{Stream, drive};
 
-/// The load at work.
+/// A running load generator.
 pub struct Steady {
     child: Child,
 }
 
 impl Steady {
-    /// Starts the program on the host that `wrap` stands for, with so many clients for each stream,
-    /// each sending one request per `pace`.
+    /// Starts the generator with the command that `wrap` builds, which selects the host. Each stream gets `clients`
+    /// clients, each sending one request per `pace`.
     ///
     /// # Panics
-    /// If it can't be started.
+    /// If it cannot be started.
     #[must_use]
     pub fn start(
         wrap: impl FnOnce(&Path) -> Command,
@@ -40,34 +39,36 @@ impl Steady {
         Self { child }
     }
 
-    /// Ends the load and returns each stream's account by its name.
+    /// Stops the load and returns the statistics by stream name.
     ///
     /// # Panics
-    /// If the program failed.
+    /// If the generator failed.
     #[must_use]
     pub fn stop(mut self) -> BTreeMap<String, Account> {
         drop(self.child.stdin.take());
         let mut text = String::new();
         let out = self.child.stdout.as_mut().expect("its output is piped");
-        out.read_to_string(&mut text).expect("read the accounts");
-        serde_json::from_str(&text).expect("accounts as JSON")
+        out.read_to_string(&mut text).expect("read the statistics");
+        serde_json::from_str(&text).expect("the statistics are JSON")
     }
 }
 
 impl Drop for Steady {
     fn drop(&mut self) {
-        // After `stop` it has ended by itself.
+        // Ignore errors: after `stop`, the process has already exited.
         self.child.kill().unwrap_or_default();
-        self.child.wait().expect("wait for the load's end");
+        self.child
+            .wait()
+            .expect("wait for the load generator to exit");
     }
 }
 
-/// The program, built beside whatever asks: a benchmark in the folder itself, a test one below.
+/// The path of the `steady` binary: in the current executable's directory for a benchmark, or in its parent for a test.
 ///
 /// # Panics
 /// If it was not built.
 fn program() -> PathBuf {
-    let own = std::env::current_exe().expect("our own path");
+    let own = std::env::current_exe().expect("the path of this executable");
     let mut folders = own.ancestors().skip(1).take(2);
     folders
         .find_map(|folder| {
@@ -77,18 +78,19 @@ fn program() -> PathBuf {
         .expect("the program `steady` is built with this package")
 }
 
-/// The program itself: `steady CLIENTS PACE_MS STREAM…`.
+/// The entry point of `steady CLIENTS PACE_MS STREAM…`. Returns the statistics as JSON.
 ///
 /// # Errors
-/// What is wrong with the arguments.
+/// If the arguments are invalid.
 ///
 /// # Panics
-/// If the machine has no resources for a runtime.
+/// If the Tokio runtime cannot be created.
 pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
     let mut args = args.into_iter();
     let mut number = |what: &str| {
         let text = args.next().ok_or_else(|| format!("{what}: missing"))?;
-        text.parse::<u32>().map_err(|_| format!("{what}: `{text}`"))
+        text.parse::<u32>()
+            .map_err(|_| format!("{what}: `{text}` is not a number"))
     };
     let (clients, pace) = (number("CLIENTS")?, number("PACE_MS")?);
     let pace = Duration::from_millis(pace.into());
@@ -97,7 +99,7 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
     let stop = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&stop);
     std::thread::spawn(move || {
-        // Nothing is ever sent there; it ends with whoever started us.
+        // Nothing is written to stdin. It reaches EOF when the parent closes it or exits.
         std::io::stdin().read_to_end(&mut Vec::new()).unwrap_or(0);
         told.store(true, Ordering::Relaxed);
     });
@@ -115,7 +117,7 @@ pub fn run(args: impl IntoIterator<Item = String>) -> Result<String, String> {
         }
         let mut accounts: BTreeMap<String, Account> = BTreeMap::new();
         for (name, client) in under_way {
-            let account = client.await.expect("a client ends well");
+            let account = client.await.expect("a client does not panic");
             accounts.entry(name).or_default().add(account);
         }
         accounts.values_mut().for_each(Account::close);

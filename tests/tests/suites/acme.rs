@@ -132,7 +132,7 @@ fn an_order_survives_a_busy_authority_and_a_failed_download() {
     let site = Site::start();
     let pebble = site.pebble(false);
     let front = &pebble.front;
-    site.until_event("ConfigMap skiff-acme in kube-system: there is none");
+    site.until_event("ConfigMap skiff-acme in kube-system: not found");
 
     front.inject(NEW_ORDER, Fault::Problem(429, "rateLimited", Some(7200)));
     site.use_authority(&pebble);
@@ -191,7 +191,7 @@ fn a_certificate_is_renewed_when_the_authority_says_so_or_is_changed() {
     site.configure(
         &json!({"directory": directory, "ca.crt": production.ca, "challenge": "tls-alpn-01"}),
     );
-    site.until_event("set externalAccountSecret in the ConfigMap skiff-acme; next attempt in 5 minutes; the certificate that is there stays in use");
+    site.until_event("set externalAccountSecret in the ConfigMap skiff-acme; next attempt in 5 minutes; the current certificate stays in use");
     assert_eq!(site.chain(), second);
     site.api.create(
         "/api/v1/namespaces/kube-system/secrets",
@@ -214,7 +214,7 @@ mod full {
         let pebble = site.pebble(false);
         pebble.set_resolvable(HOST, false);
         site.use_authority(&pebble);
-        site.until_event("the authority could not validate shop.example: ");
+        site.until_event("the ACME server could not validate shop.example: ");
         site.configure(&json!({"directory": format!("https://{}/dir", free_address())}));
         site.until_event("request to 127.0.0.1 failed: Connection refused");
         pebble.set_resolvable(HOST, true);

@@ -26,9 +26,12 @@ fn another_ca_stops_no_container() {
     let old = cluster.folder().join("old.kubeconfig");
     fs::copy(cluster.kubeconfig(), &old).expect("keep the kubeconfig");
     cluster.skiff("cluster rotate-ca").ok();
-    wait_for_stage(&cluster, "nodes with a certificate of it: 1 of 1\n");
+    wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
     let refused = skiff(&old, "cluster rotate-ca --finish").refused();
-    assert!(refused.contains("would be refused afterwards"), "{refused}");
+    assert!(
+        refused.contains("would stop working after the rotation"),
+        "{refused}"
+    );
     cluster.skiff("cluster rotate-ca --finish").ok();
     wait_for_stage(&cluster, "The cluster has one CA");
     skiff(&old, "get nodes").refused();
@@ -62,7 +65,7 @@ fn a_backup_from_before_another_ca_brings_the_agents_back() {
     let (pod, before) = begin(&cluster);
     let backup = back_up(&cluster);
     cluster.skiff("cluster rotate-ca").ok();
-    wait_for_stage(&cluster, "nodes with a certificate of it: 1 of 1\n");
+    wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
     restore(&mut cluster, &backup, &[]);
     cluster.agent(&node).kill();
     cluster.add_agent(&node);
@@ -79,15 +82,15 @@ fn a_node_that_could_not_keep_its_new_certificate_is_not_left_behind() {
     cluster.skiff("cluster rotate-ca").ok();
     wait::until("the agent has tried", FOLLOWED_MAX, || {
         let log = cluster.agent(&node).log();
-        log.contains("certificate not renewed")
+        log.contains("cannot renew the certificate")
             .then_some(())
             .ok_or(log)
     });
-    wait_for_stage(&cluster, "nodes with a certificate of it: 0 of 1");
+    wait_for_stage(&cluster, "nodes with a new certificate: 0 of 1");
     fs::remove_dir(&obstacle).expect("clear the way");
     cluster.agent(&node).kill();
     cluster.add_agent(&node);
-    wait_for_stage(&cluster, "nodes with a certificate of it: 1 of 1\n");
+    wait_for_stage(&cluster, "nodes with a new certificate: 1 of 1\n");
 }
 
 #[test]

@@ -150,7 +150,7 @@ fn a_data_directory_has_one_user() {
     let cluster = Cluster::server();
     let dir = cluster.folder().join("agent");
     let mut first = start(&cluster, "first", &agent(&cluster, &dir));
-    said(&first, "no Docker Engine");
+    said(&first, "Docker is not running");
     refused(
         &cluster,
         "as-server",
@@ -171,7 +171,7 @@ fn a_data_directory_has_one_user() {
     first.kill();
     said(
         &start(&cluster, "third", &agent(&cluster, &dir)),
-        "no Docker Engine",
+        "Docker is not running",
     );
 }
 
@@ -244,7 +244,11 @@ fn objects_are_described_and_an_ingress_without_a_gateway_says_so() {
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
     }
     let routes = cluster.skiff("gateway routes");
-    assert!(routes.err.contains("No gateway runs"), "{}", routes.err);
+    assert!(
+        routes.err.contains("No gateway is running"),
+        "{}",
+        routes.err
+    );
     wait::until("the Ingress has an Event", SOON, || {
         let text = described("ingress web");
         if text.contains("NoGateway") {

@@ -44,7 +44,9 @@ fn a_restarted_agent_serves_its_last_state_without_a_leader() {
     wait::until("a gateway without state answers 503", SOON, || {
         let log = site.world.cluster.agent("n0").log();
         match site.ask_gateway("http") {
-            Answer::Else(said) if said.contains("503") && log.contains("it is damaged") => Ok(()),
+            Answer::Else(said) if said.contains("503") && log.contains("the file is damaged") => {
+                Ok(())
+            }
             other @ (Answer::Said(_) | Answer::Refused | Answer::Silence | Answer::Else(_)) => {
                 Err(format!("{other:?}"))
             }

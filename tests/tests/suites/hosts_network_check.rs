@@ -96,7 +96,7 @@ fn firewall_faults_are_reported_with_their_cause_and_clear_by_themselves() {
     let container = format!("ip saddr {} ip daddr {}", range(1), pods[2].address);
     block(&world, 2, "prerouting", &container);
 
-    let (forward, mtu) = ("on n1: the host answers, but", "and on n2 are lost");
+    let (forward, mtu) = ("on n1: the host replies, but", "and on n2 are lost");
     wait_for_fault(&world, 0, &[forward, mtu], began);
     let (containers, dns) = ("on n2: packets for its containers", "Allow port 53");
     wait_for_fault(&world, 1, &["on n0: ", containers, dns], began);

@@ -303,7 +303,7 @@ impl Site {
                 Fault::PowerCut => "No heartbeat from the agent",
                 Fault::Shutdown => "The host is shutting down",
                 Fault::UnannouncedShutdown | Fault::ContainersStop | Fault::CablePulled => {
-                    "its pods no longer answer"
+                    "its pods no longer respond"
                 }
             };
             assert!(said.contains(cause), "{fault:?}: {said}");

@@ -80,7 +80,7 @@ fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
         let answer = thief().send(&call);
         assert_eq!(answer.status, 401, "{} {}", call.path, answer.text());
         assert!(
-            answer.message().contains("it was removed"),
+            answer.message().contains("the node was removed"),
             "{}",
             answer.message()
         );
@@ -94,7 +94,7 @@ fn a_removed_node_is_locked_out_and_comes_back_with_a_token_only() {
     let told = cluster.server.log();
     let told = told
         .lines()
-        .filter(|line| line.contains("a certificate was refused"));
+        .filter(|line| line.contains("rejected a certificate"));
     assert_eq!(told.count(), 1, "the server says it once");
 
     let without = with(cluster.agent_args(&name), "--token", None);

@@ -66,10 +66,7 @@ fn loaded(cluster: &Cluster) {
     assert_eq!(said, format!("node-1: loaded {image}\n"));
     let _pods = cluster.wait_for_pods("default", "app=waiting", 1);
     let refused = cluster.skiff("image load /no/such/file").refused();
-    assert!(
-        refused.contains("/no/such/file is no file here"),
-        "{refused}"
-    );
+    assert!(refused.contains("/no/such/file is not a file"), "{refused}");
     let refused = cluster
         .skiff(&format!("image load {file} --node ghost"))
         .refused();

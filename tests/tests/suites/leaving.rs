@@ -64,16 +64,16 @@ fn what_an_agent_has_left_that_is_gone_is_removed_on_request() {
         run(command.args(flags)).ok()
     };
     let said = clean(&["--all"]);
-    assert!(said.contains("runs (process"), "{said}");
+    assert!(said.contains("is running (process"), "{said}");
     kept.still_runs_its_pod();
 
     kept.interrupt();
     let said = clean(&[]);
-    assert!(said.contains("can start again from"), "{said}");
+    assert!(said.contains("can be restarted from"), "{said}");
     assert_ne!(seen(&marks), "", "its containers go on");
     fs::remove_dir_all(&kept.data).expect("remove the data");
     let said = clean(&[]);
-    let all = "2 containers, 1 network, packet rules";
+    let all = "2 containers, 1 network, nftables rules";
     assert!(said.contains(all), "{said}");
     assert!(said.ends_with("Removed.\n"), "{said}");
     wait::until("nothing is left", END_MAX, || {

@@ -102,14 +102,14 @@ fn recover(cluster: &Cluster, lost: &[String]) {
     let told = recover("");
     for words in [
         format!("last entry {last} of term {}", report["lastTerm"]),
-        "it takes 2 of them to go on".to_owned(),
+        "the quorum is 2".to_owned(),
         format!("Everything up to entry {last} would be kept"),
-        format!("Writes behind entry {last} that only the missing members acknowledged would be"),
+        format!("the missing members may have acknowledged writes after entry {last}"),
         "Nothing was changed".to_owned(),
     ] {
         assert!(told.contains(&words), "{words}: {told}");
     }
-    let unknown = told.lines().find(|line| line.contains("Nothing is known"));
+    let unknown = told.lines().find(|line| line.contains("No data from"));
     let unknown = unknown.unwrap_or_else(|| panic!("{told}"));
     for name in lost {
         assert!(unknown.contains(&format!("{name:?}")), "{name}: {unknown}");
@@ -117,12 +117,15 @@ fn recover(cluster: &Cluster, lost: &[String]) {
     assert_eq!(recover(""), told, "looking changes nothing");
 
     let done = recover("--yes");
-    let words = format!("up to entry {last}; resourceVersions go on at");
+    let words = format!("up to log entry {last}; resourceVersions continue at");
     assert!(done.contains(&words), "{words}: {done}");
-    assert!(done.contains("No other server may ever start"), "{done}");
+    assert!(
+        done.contains("Never start another server with its old data"),
+        "{done}"
+    );
     let again = recover("--yes");
     assert!(
-        again.contains("is the only member of its group already"),
+        again.contains("is already the only member of its cluster"),
         "{again}"
     );
 }

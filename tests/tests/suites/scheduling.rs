@@ -33,7 +33,7 @@ fn pods_are_placed_by_their_groups_terms_and_priorities() {
     api.create(DEPLOYMENTS, &gang);
     wait_for(&api, PODS, "not found");
     api.create(GROUPS, &json!({"metadata": {"name": "gang"}, "spec": {"schedulingPolicy": {"gang": {"minCount": 2}}}}));
-    wait_for(&api, GROUPS, "and 1 fit");
+    wait_for(&api, GROUPS, "but only 1 fit");
     assert_eq!(nodes(&cluster.pods("default", "app=gang")), ["", ""]);
     world.start_agent(1, &[]);
     let both = nodes(&world.cluster.wait_for_pods("default", "app=gang", 2));

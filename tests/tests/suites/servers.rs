@@ -162,7 +162,7 @@ fn an_orderly_stop_hands_the_leadership_over() {
     let gap = go_on(&writers, "after the leader stopped");
     println!("the next write was acknowledged {gap:?} after the leader had stopped");
     let said = cluster.process(leader).log();
-    assert!(said.contains("handed the leadership over"), "{said}");
+    assert!(said.contains("transferred leadership"), "{said}");
     cluster.start_server_again(leader);
     cluster.wait_for_server(leader);
     cluster.wait_until_all_agree(&writers.stop());
@@ -292,7 +292,7 @@ fn removals_that_would_lose_the_quorum_are_refused_in_words() {
     let words = cluster
         .skiff_at(leader, &format!("cluster remove {}", name_of(alive)))
         .refused();
-    assert!(words.contains("no write would be accepted"), "{words}");
+    assert!(words.contains("all writes would fail"), "{words}");
     cluster
         .skiff_at(leader, &format!("cluster remove {}", name_of(dead)))
         .ok();

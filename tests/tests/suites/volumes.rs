@@ -108,7 +108,7 @@ fn in_a_file(cluster: &Cluster) {
     let refused = cluster
         .skiff(&format!("volume restore data --from {cut}"))
         .refused();
-    assert!(refused.contains("cut off"), "{refused}");
+    assert!(refused.contains("truncated"), "{refused}");
     assert_eq!(volume_of(cluster, "data")["spec"], before["spec"]);
 
     cluster.api().create(CLAIMS, &claim("twin", None));

@@ -174,7 +174,7 @@ fn what_changes_is_watched_described_and_taken_back_to_a_revision() {
     let words = cluster
         .skiff("rollout undo deploy/web --to-revision 9")
         .refused();
-    let known = "unable to find revision 9; there are: 1, 2";
+    let known = "unable to find revision 9; available revisions: 1, 2";
     assert!(words.contains(known), "{words}");
     let said = cluster
         .skiff("rollout undo deploy/web --to-revision 1")

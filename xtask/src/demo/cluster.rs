@@ -1,4 +1,4 @@
-//! The demo's processes: servers and agents, started, killed, and ended to the last container.
+//! Starts, kills and cleans up the demo's servers, agents and containers.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,31 +11,30 @@ use crate::shell::{self, Done, Failure, command, read, run, say};
 use crate::table::Table;
 use crate::tools;
 
-/// Longest wait for anything that the demo shows; on two cores most of it takes a few seconds.
+/// Timeout for each step of the demo. On two cores, most take a few seconds.
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(100);
-/// Where the first server listens; the next one on the next port, and so on.
+/// API port of the first server. Further servers use the following ports.
 const PORT: u16 = 16443;
 
-/// Where the first server's gateway listens; the next one's on the next port, and so on.
+/// Gateway port of the first server. Further servers use the following ports.
 const GATEWAY_PORT: u16 = 18080;
 
-/// The containers of the shop's namespace.
+/// Docker filter for the containers in the shop's namespace.
 const OF_SHOP: &str = "label=io.skiff.namespace=shop";
 
-/// A running demo.
+/// A running demo cluster.
 pub(super) struct Cluster {
     skiff: PathBuf,
     folder: PathBuf,
     servers: usize,
-    /// The server whose kubeconfig the person uses, by number.
+    /// Index of the server whose kubeconfig the demo's commands use.
     asked: usize,
     processes: BTreeMap<String, Child>,
 }
 
 impl Cluster {
-    /// Starts so many servers, the first of which founds the cluster that the others join, and waits
-    /// until all of them vote.
+    /// Starts the servers and waits until all are voters. The first creates the cluster and the others join it.
     pub(super) fn start(servers: usize) -> Done<Self> {
         let folder = folder();
         fs::create_dir_all(&folder).map_err(|source| file(&folder, source))?;
@@ -49,10 +48,10 @@ impl Cluster {
         };
         for number in 0..servers {
             cluster.start_server(number)?;
-            cluster.until("the API answers", &["get", "namespaces"], |_| true)?;
+            cluster.until("the API is up", &["get", "namespaces"], |_| true)?;
         }
         if servers > 1 {
-            cluster.until("all servers vote", &["cluster", "status"], |status| {
+            cluster.until("all servers are voters", &["cluster", "status"], |status| {
                 let roles = status.column("ROLE");
                 let votes = roles
                     .iter()
@@ -63,8 +62,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts a server, or starts it again: who joined already needs neither `--join` nor a token,
-    /// and does not mind them.
+    /// Starts or restarts a server. One that has already joined ignores `--join` and the token.
     pub(super) fn start_server(&mut self, number: usize) -> Done {
         let name = server_name(number);
         let data = self.folder.join(&name).display().to_string();
@@ -85,7 +83,7 @@ impl Cluster {
         self.spawn(&name, &args)
     }
 
-    /// Ends a server at once, by SIGKILL.
+    /// Kills a server with SIGKILL.
     pub(super) fn kill_server(&mut self, number: usize) {
         let name = server_name(number);
         say(&format!("$ kill -9 <{name}>"));
@@ -94,27 +92,27 @@ impl Cluster {
         }
     }
 
-    /// Everybody's data and logs.
+    /// The directory with the data and logs of all processes.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// How many servers there are.
+    /// The number of servers.
     pub(super) const fn servers(&self) -> usize {
         self.servers
     }
 
-    /// The server whose kubeconfig the person uses.
+    /// Index of the server whose kubeconfig the demo's commands use.
     pub(super) const fn asked(&self) -> usize {
         self.asked
     }
 
-    /// The port of a gateway that outlives what the demo breaks: that of the server in use.
+    /// The gateway port of the server in use, which survives the demo's failures.
     pub(super) fn gateway(&self) -> u16 {
         gateway_port(self.asked)
     }
 
-    /// Waits until the gateway answers requests for a path with success.
+    /// Waits until a request for `path` through the gateway succeeds.
     pub(super) fn until_served(&mut self, port: u16, path: &str) -> Done {
         let began = Instant::now();
         while let Err(failure) = request::get(port, path) {
@@ -127,12 +125,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// From now on the person uses this server's kubeconfig.
+    /// Makes later commands use this server's kubeconfig.
     pub(super) const fn ask(&mut self, number: usize) {
         self.asked = number;
     }
 
-    /// The kubeconfig that a server wrote: it names that server.
+    /// Path of a server's admin kubeconfig, which points to that server.
     pub(super) fn kubeconfig(&self, number: usize) -> PathBuf {
         self.folder
             .join(server_name(number))
@@ -144,7 +142,7 @@ impl Cluster {
         fs::read_to_string(&path).map_err(|source| file(&path, source))
     }
 
-    /// Starts the agent of a node, which knows all servers and joins by the first one's token.
+    /// Starts a node's agent with all server addresses and the first server's join token.
     pub(super) fn start_agent(&mut self, node: &str) -> Done {
         let token = self.token("agent.token")?;
         let servers = (0..self.servers).map(|number| format!("https://{}", address(number)));
@@ -158,17 +156,17 @@ impl Cluster {
         )
     }
 
-    /// Runs a `skiff` command before the person's eyes.
+    /// Runs a `skiff` command and shows it with its output.
     pub(super) fn show(&self, args: &[&str]) -> Done {
         run(&mut self.skiff(args))
     }
 
-    /// What a `skiff` command prints.
+    /// Runs a `skiff` command and returns its output.
     pub(super) fn read(&self, args: &[&str]) -> Done<String> {
         read(&mut self.skiff(args))
     }
 
-    /// Runs a `kubectl` command before the person's eyes.
+    /// Runs a `kubectl` command and shows it with its output.
     pub(super) fn show_kubectl(&self, args: &[&str]) -> Done {
         let mut kubectl = command("kubectl", []);
         run(kubectl
@@ -176,14 +174,14 @@ impl Cluster {
             .env("KUBECONFIG", self.kubeconfig(self.asked)))
     }
 
-    /// Ids of the shop's running containers, sandboxes counted, sorted.
+    /// The sorted IDs of the shop's running containers, including sandboxes.
     pub(super) fn containers_of_shop(&self) -> Done<Vec<String>> {
         let mut found = ids(&["ps", "--quiet", "--no-trunc", "--filter", OF_SHOP])?;
         found.sort();
         Ok(found)
     }
 
-    /// Waits until the table that a command prints shows a fact.
+    /// Polls a `skiff` command until its table satisfies `holds`. `fact` describes the condition in the timeout error.
     pub(super) fn until(
         &mut self,
         fact: &str,
@@ -201,24 +199,24 @@ impl Cluster {
                 let seen = seen.unwrap_or_else(|failure| failure.to_string());
                 let after = PATIENCE.as_secs();
                 return Err(Failure::Broken(format!(
-                    "{fact}: not within {after} s:\n{seen}"
+                    "timed out after {after} s waiting until {fact}:\n{seen}"
                 )));
             }
             shell::pause(PAUSE);
         }
     }
 
-    /// Kills the running container of the shop's service of that name.
+    /// Kills one running container of the shop service `service`.
     pub(super) fn kill_one_container(&self, service: &str) -> Done {
         let wanted = format!("label=io.skiff.container={service}");
         let found = ids(&["ps", "--quiet", "--filter", OF_SHOP, "--filter", &wanted])?;
         let first = found
             .first()
-            .ok_or_else(|| Failure::Broken(format!("no {service} runs")))?;
+            .ok_or_else(|| Failure::Broken(format!("no {service} container is running")))?;
         run(&mut command("docker", ["kill", first]))
     }
 
-    /// Ends a node at once: its agent by SIGKILL, its containers by the Engine.
+    /// Simulates the loss of a node by killing its agent and its containers.
     pub(super) fn lose(&mut self, node: &str) -> Done {
         say(&format!(
             "$ kill -9 <agent {node}>; docker kill <its containers>"
@@ -231,18 +229,18 @@ impl Cluster {
         read(Command::new("docker").arg("kill").args(containers)).map(drop)
     }
 
-    /// Leaves everything running and says how to go on.
+    /// Leaves the cluster running and prints how to use it.
     pub(super) fn keep(self) {
         let kubeconfig = self.kubeconfig(self.asked);
         say(&format!(
             "\nThe cluster keeps running. Use it:\n  export KUBECONFIG={}\n  {} get pods -A -o wide\n  \
-             kubectl get pods -A -o wide\nEnd it: cargo xtask demo --stop",
+                 kubectl get pods -A -o wide\nStop it: cargo xtask demo --stop",
             kubeconfig.display(),
             self.skiff.display()
         ));
     }
 
-    /// Ends every process and removes every container, network and file.
+    /// Kills all processes and removes all containers, networks and files.
     pub(super) fn stop(mut self) -> Done {
         for (_, child) in std::mem::take(&mut self.processes) {
             end(child);
@@ -279,7 +277,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// A process that ended by itself ends the demo, with its last words.
+    /// Fails if any server or agent has exited, with its log in the error.
     fn all_alive(&mut self) -> Done {
         for (name, child) in &mut self.processes {
             if let Ok(Some(status)) = child.try_wait() {
@@ -297,10 +295,10 @@ impl Cluster {
     }
 }
 
-/// Ends a demo that was left running, if there is one.
+/// Stops a demo that was left running, if there is one.
 ///
 /// # Errors
-/// The Engine refuses to remove something.
+/// If Docker fails to remove something.
 pub(super) fn stop_what_was_left() -> Done {
     let folder = folder();
     let entries = fs::read_dir(&folder)
@@ -312,10 +310,10 @@ pub(super) fn stop_what_was_left() -> Done {
         .filter(|path| path.extension().is_some_and(|extension| extension == "pid"));
     for path in pids {
         let pid = fs::read_to_string(&path).map_err(|source| file(&path, source))?;
-        // The id may be another process's by now: ours names the demo's folder.
+        // The PID may have been reused, so check that the command line contains the demo's directory.
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         if String::from_utf8_lossy(&line).contains(&*folder.to_string_lossy()) {
-            // The shell's own: a small Debian has no program of this name.
+            // Use the shell's built-in `kill`: a minimal Debian has no `kill` program.
             run(&mut command("sh", ["-c", "kill -KILL \"$0\"", &pid]))?;
         }
     }
@@ -341,8 +339,8 @@ fn clean(folder: &Path) -> Done {
     Ok(())
 }
 
-/// Removes what a listing command of Docker finds until it finds nothing: the Engine refuses what
-/// it is about to remove already, and networks whose last container is not quite gone.
+/// Repeats the Docker commands `list` and `remove` until nothing is listed. Docker rejects the removal of something
+/// that is already being removed, or of a network that still has a container.
 fn remove_all(list: &[&str], remove: &[&str]) -> Done {
     let began = Instant::now();
     loop {
@@ -358,13 +356,13 @@ fn remove_all(list: &[&str], remove: &[&str]) -> Done {
     }
 }
 
-/// What a listing command of Docker finds.
+/// The IDs that a Docker listing command prints.
 fn ids(list: &[&str]) -> Done<Vec<String>> {
     let found = read(Command::new("docker").args(list))?;
     Ok(found.lines().map(str::to_owned).collect())
 }
 
-/// A server's name, which is also that of its folder.
+/// A server's name, which is also the name of its data directory.
 pub(super) fn server_name(number: usize) -> String {
     match number {
         0 => "server".to_owned(),
@@ -384,13 +382,13 @@ fn label(node: &str) -> String {
     format!("label=io.skiff.node={node}")
 }
 
-/// Where the demo keeps data, logs and process ids.
+/// The directory for the demo's data, logs and PID files.
 fn folder() -> PathBuf {
     shell::target_dir().join("demo")
 }
 
 fn end(mut child: Child) {
-    // Both fail only for a process that has ended by itself, which is what is wanted.
+    // These fail only if the process has already exited, which is fine.
     child.kill().unwrap_or_default();
     drop(child.wait());
 }

@@ -1,4 +1,4 @@
-//! The demo's database and its nightly job: a Redis whose data every node can reach, and a CronJob that dumps it.
+//! The demo's database and its nightly job: Redis on storage that every node can reach, and a CronJob that dumps it.
 
 use std::fs;
 
@@ -7,7 +7,8 @@ use super::title;
 use crate::shell::{Done, Failure, command, read, say};
 use crate::tools;
 
-/// Makes the image. Debian's `redis-tools` has the server under another name, and starts no service.
+/// Script that builds the Redis image. Debian's `redis-tools` contains the server under another name and, unlike
+/// `redis-server`, starts no service.
 const IMAGE: &str = r#"set -eo pipefail
 docker image inspect skiff-demo/redis:1 && exit
 programs=$(type -P redis-check-rdb redis-cli)
@@ -20,10 +21,8 @@ pub(super) fn prepare() -> Done {
 }
 
 pub(super) fn start(cluster: &mut Cluster) -> Done {
-    title(
-        "Beside it: a database on shared storage, and a job that dumps it each night; a night is a minute here",
-    );
-    // The three nodes are one machine, so a directory does what an NFS server would.
+    title("A database on shared storage, and a nightly dump job (every minute in this demo)");
+    // All three nodes run on one machine, so a local directory can replace an NFS server.
     let shared = cluster.folder().join("shared").display().to_string();
     let (path, manifest) = (
         cluster.folder().join("database.yaml"),
@@ -38,13 +37,13 @@ pub(super) fn start(cluster: &mut Cluster) -> Done {
     cluster.show(&["get", "statefulsets,pvc,cronjobs"])
 }
 
-/// The node of the database.
+/// The node that the database runs on.
 pub(super) fn node(cluster: &Cluster) -> Done<String> {
     cluster.read(&["get", "pod", "db-0", "-o", "jsonpath={.spec.nodeName}"])
 }
 
 pub(super) fn survives(cluster: &mut Cluster, lost: &str) -> Done {
-    title("The database was on that node; its successor starts when its lease is over");
+    title("The database was on that node; its replacement starts when its lease expires");
     cluster.until(
         "the database runs elsewhere",
         &["get", "pod", "db-0", "-o", "wide"],
@@ -57,7 +56,7 @@ pub(super) fn survives(cluster: &mut Cluster, lost: &str) -> Done {
             "the database has lost its order: {order:?}"
         )));
     }
-    say("order:1 is still tea; waiting for the next night");
+    say("order:1 is still tea; waiting for the next dump job");
     let before = cluster.read(&["get", "jobs", "-o", "name"])?;
     cluster.until("the job has run again", &["get", "jobs"], |jobs| {
         let mut rows = jobs.column("NAME").into_iter().zip(jobs.column("STATUS"));

@@ -1,4 +1,4 @@
-//! The accident of a cluster with several servers: the leading one is killed in the middle of writes.
+//! The leader failure in a demo with several servers: the leader is killed during a stream of writes.
 
 use std::time::{Duration, Instant};
 
@@ -8,21 +8,21 @@ use super::writes::Writes;
 use crate::shell::{self, Done, Failure, say};
 use crate::table::Table;
 
-/// Writes before the accident, and after the cluster has a leader again.
+/// How long writes run before the leader is killed, and again after a new one is elected.
 const UNDISTURBED: Duration = Duration::from_secs(3);
 const STATUS: [&str; 2] = ["cluster", "status"];
 
-/// Kills the leader under a stream of writes, shows that the work goes on, and brings it back.
+/// Kills the leader during a stream of writes, shows that the writes continue, and restarts the server.
 ///
 /// # Errors
-/// The writes don't go on, one is lost, the server does not catch up, or a pod was disturbed.
+/// If no new leader is elected, a write is lost, the server does not catch up, or a pod is restarted.
 pub(super) fn killed(cluster: &mut Cluster) -> Done {
-    title("The leading server is killed in the middle of a stream of writes");
+    title("Leader failure: the leader is killed during a stream of writes");
     let before = cluster.containers_of_shop()?;
     let leader = leader(cluster)?;
     let name = server_name(leader);
     say(&format!(
-        "{name} leads; kubectl patches a ConfigMap about every 100 ms, through {} at first",
+        "{name} is the leader; kubectl patches a ConfigMap about every 100 ms, initially through {}",
         server_name(cluster.asked())
     ));
     let kubeconfigs = rotated(cluster);
@@ -33,12 +33,12 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
         let survivor = (leader + 1) % cluster.servers();
         cluster.ask(survivor);
         say(&format!(
-            "the kubeconfig in use names {name}, which is gone: from here on that of {}",
+            "the current kubeconfig points to {name}, which is down; switching to that of {}",
             server_name(survivor)
         ));
     }
     let outcome = go_on(cluster, leader);
-    // The stream ends in any case, before its servers do.
+    // Stop the writes even after a failure, and before the servers stop.
     let told = writes.stop(&cluster.kubeconfig(cluster.asked()));
     outcome?;
     let told = told?;
@@ -52,7 +52,7 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
     come_back(cluster, leader)?;
     if cluster.containers_of_shop()? != before {
         return Err(Failure::Broken(
-            "the shop's containers are not the ones from before".to_owned(),
+            "the shop's containers changed during the failover".to_owned(),
         ));
     }
     say("the shop's containers are the same as before: no pod was restarted");
@@ -62,11 +62,11 @@ pub(super) fn killed(cluster: &mut Cluster) -> Done {
 fn go_on(cluster: &mut Cluster, killed: usize) -> Done {
     let name = server_name(killed);
     let began = Instant::now();
-    cluster.until("another server leads", &STATUS, |status| {
+    cluster.until("another server is the leader", &STATUS, |status| {
         find(status, "ROLE", "leader").is_some_and(|leader| leader != name)
     })?;
     let after = began.elapsed().as_millis();
-    say(&format!("another server was seen leading after {after} ms"));
+    say(&format!("a new leader was elected after {after} ms"));
     cluster.show_kubectl(&["get", "nodes"])?;
     cluster.show_kubectl(&["get", "deployments", "-n", super::SHOP])?;
     shell::pause(UNDISTURBED);
@@ -90,16 +90,16 @@ fn come_back(cluster: &mut Cluster, killed: usize) -> Done {
     cluster.show(&STATUS)
 }
 
-/// The number of the server that leads.
+/// The index of the server that is the leader.
 fn leader(cluster: &Cluster) -> Done<usize> {
     let text = cluster.read(&STATUS)?;
     let name = find(&Table::parse(&text), "ROLE", "leader");
     (0..cluster.servers())
         .find(|number| name.as_ref() == Some(&server_name(*number)))
-        .ok_or_else(|| Failure::Broken(format!("no server leads:\n{text}")))
+        .ok_or_else(|| Failure::Broken(format!("there is no leader:\n{text}")))
 }
 
-/// The name in the first row whose cell of a column is as given.
+/// The NAME of the first row whose value in `column` equals `cell`.
 fn find(status: &Table<'_>, column: &str, cell: &str) -> Option<String> {
     let names = status.column("NAME");
     let cells = status.column(column);
@@ -108,7 +108,7 @@ fn find(status: &Table<'_>, column: &str, cell: &str) -> Option<String> {
         .map(|(name, _)| (*name).to_owned())
 }
 
-/// Every server's kubeconfig, the one in use first.
+/// The kubeconfigs of all servers, starting with the one in use.
 fn rotated(cluster: &Cluster) -> Vec<std::path::PathBuf> {
     (0..cluster.servers())
         .map(|step| cluster.kubeconfig((cluster.asked() + step) % cluster.servers()))

@@ -1,5 +1,5 @@
-//! Visitors of the shop: a steady load through the gateway, and an honest account of it. Nothing is
-//! tried again, so whatever a visitor would have seen is counted.
+//! Sends a steady load to the shop through the gateway and counts the results. Requests are never retried, so every
+//! failure that a user would see is counted.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,34 +10,34 @@ use std::time::{Duration, Instant};
 use super::request;
 use crate::shell::{self, Done, Failure, say};
 
-/// What the visitors ask for, and how many pods stand behind it: one pod that is lost is missed.
+/// The requested paths, each with a description of its backend. A single-pod backend fails while its pod is down.
 const PATHS: [(&str, &str); 3] = [
     ("/", "front, several pods"),
     ("/users", "user, several pods"),
     ("/cart/ann", "cart, one pod with its state in memory"),
 ];
-/// Between two requests of one visitor.
+/// Interval between requests to one path.
 const PACE: Duration = Duration::from_millis(20);
 
-/// The load at work.
+/// A running load generator.
 pub(super) struct Load {
     threads: Vec<JoinHandle<()>>,
     stop: Arc<AtomicBool>,
     accounts: Arc<Mutex<BTreeMap<&'static str, Account>>>,
 }
 
-/// What came of the requests to one path.
+/// Statistics of the requests to one path.
 #[derive(Clone, Debug, Default)]
 struct Account {
     sent: u64,
     failed: u64,
     slowest: Duration,
-    /// Why the last one failed.
+    /// The error of the last failed request.
     why: String,
 }
 
 impl Load {
-    /// Starts to ask the gateway at a port of this machine.
+    /// Starts sending requests to the gateway on a local port.
     pub(super) fn start(port: u16) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let accounts = Arc::new(Mutex::new(BTreeMap::new()));
@@ -52,26 +52,26 @@ impl Load {
         }
     }
 
-    /// Says what came of the load since the last time, and begins a new account.
+    /// Prints the statistics since the last call and resets them.
     pub(super) fn tell(&self, during: &str) {
         let mut accounts = self.accounts.lock().unwrap_or_else(PoisonError::into_inner);
         let taken = std::mem::take(&mut *accounts);
         drop(accounts);
-        say(&format!("the load while {during}:"));
+        say(&format!("requests while {during}:"));
         for (path, what) in PATHS {
             let account = taken.get(path).cloned().unwrap_or_default();
             say(&format!("  {path:<10} {}  ({what})", account.told()));
         }
     }
 
-    /// Ends the load.
+    /// Stops the load.
     ///
     /// # Errors
-    /// A visitor broke off, so that the account is not to be trusted.
+    /// If a load thread panicked, which makes the statistics unreliable.
     pub(super) fn stop(self) -> Done {
         self.stop.store(true, Ordering::Relaxed);
         for thread in self.threads {
-            let broken = |_| Failure::Broken("a visitor of the load broke off".to_owned());
+            let broken = |_| Failure::Broken("a load thread panicked".to_owned());
             thread.join().map_err(broken)?;
         }
         Ok(())
@@ -92,11 +92,11 @@ impl Account {
         let Self {
             sent, failed, why, ..
         } = self;
-        // In hundredths of a percent, so that no rounding makes a failure disappear.
+        // In hundredths of a percent, rounded up so that a failure never shows as 0.
         let share = (failed * 10_000).div_ceil((*sent).max(1));
         let slowest = self.slowest.as_millis();
         let last = if *failed > 0 {
-            format!("; the last one: {why}")
+            format!("; last error: {why}")
         } else {
             String::new()
         };
@@ -139,7 +139,7 @@ mod tests {
         let all_well = "99999 requests, 0 failed (0.00 %), the slowest took 3 ms";
         assert_eq!(account.told(), all_well);
         account.enter(Duration::from_millis(7), Err("503".to_owned()));
-        let one = "100000 requests, 1 failed (0.01 %), the slowest took 7 ms; the last one: 503";
+        let one = "100000 requests, 1 failed (0.01 %), the slowest took 7 ms; last error: 503";
         assert_eq!(account.told(), one);
     }
 }

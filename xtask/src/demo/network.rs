@@ -1,18 +1,18 @@
-//! What the demo's agents leave to the kernel, as agents do for pods that run on without them.
+//! Removes the network state that the demo's agents leave in the kernel so that pods can outlive them.
 
 use std::fs;
 
 use crate::shell::{Done, Failure, command, read};
 
-/// The range of the demo's pods, which is not that of a cluster that may run here already.
+/// The demo's pod IP range. It differs from the default, which a real cluster on this machine may use.
 pub(super) const PODS: &str = "10.97.0.0/16";
 
-/// Removes the packet rules of the demo's nodes.
+/// Removes the nftables tables, iptables rules and state files of the demo's nodes.
 ///
 /// # Errors
-/// A table that is there can't be removed.
+/// If one of them cannot be removed.
 pub(super) fn forget(nodes: &[&str]) -> Done {
-    // Without the program there are no rules.
+    // If `nft` is not installed, there are no rules.
     let tables = read(&mut command("nft", ["list", "tables", "ip"])).unwrap_or_default();
     let names = tables
         .lines()
@@ -25,7 +25,7 @@ pub(super) fn forget(nodes: &[&str]) -> Done {
     for name in names.filter(|name| is_ours(name)) {
         read(&mut command("nft", ["delete", "table", "ip", name]))?;
     }
-    // The agents' notes are called alike.
+    // The agents' state files have the same names as the tables.
     let notes = fs::read_dir("/run/skiff").into_iter().flatten().flatten();
     for path in notes.map(|note| note.path()) {
         let name = path.file_stem().unwrap_or_default().to_string_lossy();

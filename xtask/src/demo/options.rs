@@ -1,31 +1,31 @@
-//! What the command line of `demo` asks for.
+//! Parses the arguments of `demo`.
 
 use crate::shell::{Done, Failure};
 
 const USAGE: &str = "demo [spark] takes --servers 1|3|5 and --keep, or --stop alone";
 
-/// What to do.
+/// The action that the arguments request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Wish {
-    /// Show the demo.
+    /// Run the demo.
     Show(Options),
-    /// End a demo that was left running.
+    /// Stop a demo that was left running.
     Stop,
 }
 
-/// How to show it.
+/// Options for running the demo.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
-    /// How many servers; odd, since an even one more bears no more losses.
+    /// Number of servers. It is odd, because one more would not tolerate more failures.
     pub(super) servers: usize,
     /// Leave everything running at the end.
     pub(super) keep: bool,
 }
 
-/// Reads the arguments.
+/// Parses the arguments.
 ///
 /// # Errors
-/// [`Failure::Usage`].
+/// [`Failure::Usage`] if they are invalid.
 pub(super) fn parse(args: &[String]) -> Done<Wish> {
     let mut options = Options {
         servers: 1,

@@ -1,4 +1,4 @@
-//! One HTTP request to a port of this machine.
+//! A minimal HTTP client for a local port.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -6,21 +6,21 @@ use std::time::Duration;
 
 use crate::shell::{Done, Failure};
 
-/// A visitor who waits longer has gone.
+/// Connect and read timeout; a real user would give up after this long.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// A GET; returns the answer's body.
+/// Sends a GET. Returns the request line and the response body, ready to print.
 ///
 /// # Errors
-/// Nobody listens, or the answer is not a success.
+/// If the connection fails or the status is not 2xx.
 pub(super) fn get(port: u16, target: &str) -> Done<String> {
     ask("GET", port, target)
 }
 
-/// A POST without a body; returns the answer's body.
+/// Sends a POST without a body. Returns the request line and the response body, ready to print.
 ///
 /// # Errors
-/// Nobody listens, or the answer is not a success.
+/// If the connection fails or the status is not 2xx.
 pub(super) fn post(port: u16, target: &str) -> Done<String> {
     ask("POST", port, target)
 }
@@ -45,7 +45,7 @@ fn ask(method: &str, port: u16, target: &str) -> Done<String> {
     if head.starts_with("HTTP/1.1 2") {
         return Ok(format!("$ {url}\n{}", body.trim_end()));
     }
-    let first = head.lines().next().unwrap_or("no answer");
+    let first = head.lines().next().unwrap_or("no response");
     let why = format!("{url}: {first}: {}", body.trim());
     Err(Failure::Broken(why))
 }

@@ -1,5 +1,5 @@
-//! `demo spark`: Spark's example Pi in cluster mode, beside the shop. The commands are those of Spark's guide
-//! "Running Spark on Kubernetes".
+//! `demo spark`: runs Spark's Pi example in cluster mode, next to the shop. The commands follow Spark's guide "Running
+//! Spark on Kubernetes".
 
 use std::process::Command;
 
@@ -10,9 +10,9 @@ use crate::shell::{self, Done, Failure, command, read, run, say};
 
 const IMAGE: &str = "skiff-demo/spark:4.3";
 
-/// Installs Spark, and makes its image from this machine's Java and Python.
+/// Installs Spark and builds its image from this machine's Java and Python.
 pub(super) fn prepare() -> Done {
-    title("Spark (500 MB), and an image with it");
+    title("Installing Spark (500 MB) and building its image");
     clients::common()?;
     clients::spark()?;
     let mut make = command("bash", ["xtask/src/demo/spark/image.sh", IMAGE]);
@@ -24,21 +24,23 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     cluster.show(&["apply", "-f", "manifests/shop"])?;
     whole_shop(cluster, PODS)?;
 
-    title("Spark: a driver that makes its own workers, as a ServiceAccount with the role edit");
+    title(
+        "Spark: a driver that creates its own executors, using a ServiceAccount with the edit role",
+    );
     cluster.show_kubectl(&["create", "serviceaccount", "spark"])?;
     let binding =
         "create clusterrolebinding spark-role --clusterrole=edit --serviceaccount=default:spark";
     cluster.show_kubectl(&Vec::from_iter(binding.split(' ')))?;
     submit(cluster)?;
     cluster.until(
-        "the driver has made two executors",
+        "the driver has created two executors",
         &["get", "pods"],
         |pods| pods.column("STATUS") == ["Running"; 3],
     )?;
     cluster.show(&["get", "pods", "-A", "-o", "wide"])?;
     let executors = cluster.read(&["get", "pods", "-l", "spark-role=executor", "-o", "name"])?;
     cluster.until(
-        "the executors end with the driver",
+        "the executors have exited with the driver",
         &["get", "pods"],
         |pods| pods.column("STATUS") == ["Completed"],
     )?;
@@ -47,7 +49,7 @@ pub(super) fn show(cluster: &mut Cluster) -> Done {
     let result = log.lines().find(|line| line.starts_with("Pi is roughly"));
     result
         .map(say)
-        .ok_or_else(|| Failure::Missing(format!("the driver has no result:\n{log}")))
+        .ok_or_else(|| Failure::Missing(format!("the driver's log has no result:\n{log}")))
 }
 
 fn submit(cluster: &Cluster) -> Done {

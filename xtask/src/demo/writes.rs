@@ -1,5 +1,5 @@
-//! A stream of small writes by kubectl, as a person's script would make them: it stays with one
-//! server until a write fails, then goes on with the next one's kubeconfig.
+//! A stream of small writes with kubectl, like a user's script. It uses one server until a write fails, then switches
+//! to the next server's kubeconfig.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,42 +11,42 @@ use std::time::{Duration, Instant};
 
 use crate::shell::{self, Done, Failure, read};
 
-/// Between two writes.
+/// Interval between writes.
 const PACE: Duration = Duration::from_millis(100);
-/// An attempt that takes longer goes to the next server.
+/// kubectl's timeout for one write, after which the next server is tried.
 const ATTEMPT_MAX: &str = "--request-timeout=1s";
-/// What is written to.
+/// Name of the ConfigMap that is written.
 const OBJECT: &str = "beat";
-/// How it begins. Applied and not created, since a new kubectl sends `create` in a form that is not
-/// understood yet.
+/// The initial ConfigMap. It is applied rather than created, because newer kubectl versions send `create` in a format
+/// that is not supported yet.
 const MANIFEST: &str =
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: beat}\ndata: {beat: \"0\"}\n";
-/// Where, in a field of it.
+/// Output format that selects the written counter.
 const FIELD: &str = "jsonpath={.data.beat}";
 
-/// The stream at work.
+/// A running stream of writes.
 pub(super) struct Writes {
     thread: JoinHandle<Told>,
     stop: Arc<AtomicBool>,
 }
 
-/// What came of a stream.
+/// Statistics of a stream of writes.
 pub(super) struct Told {
-    /// Writes that were acknowledged.
+    /// Number of acknowledged writes.
     pub(super) succeeded: u32,
-    /// Attempts that were not.
+    /// Number of failed attempts.
     pub(super) failed: u32,
-    /// Between the acknowledgements of two writes in a row.
+    /// The longest time between two consecutive acknowledged writes.
     pub(super) longest_gap: Duration,
-    /// The number in the last write that was acknowledged.
+    /// The counter value of the last acknowledged write.
     last: u32,
 }
 
 impl Writes {
-    /// Makes the object through the first kubeconfig, from a file in `folder`, and starts to write.
+    /// Writes the manifest to `folder`, creates the ConfigMap with the first kubeconfig, and starts writing.
     ///
     /// # Errors
-    /// The object can't be made.
+    /// If the ConfigMap cannot be created.
     pub(super) fn start(folder: &Path, kubeconfigs: Vec<PathBuf>) -> Done<Self> {
         let first = kubeconfigs
             .first()
@@ -63,19 +63,19 @@ impl Writes {
         Ok(Self { thread, stop })
     }
 
-    /// Ends the stream, and makes sure that the last acknowledged write is what a server has.
+    /// Stops the writes and verifies that the last acknowledged write is stored.
     ///
     /// # Errors
-    /// A write was acknowledged and is lost.
+    /// If an acknowledged write was lost.
     pub(super) fn stop(self, kubeconfig: &Path) -> Done<Told> {
         self.stop.store(true, Ordering::Relaxed);
         let told = self
             .thread
             .join()
-            .map_err(|_| Failure::Broken("the stream of writes broke off".to_owned()))?;
+            .map_err(|_| Failure::Broken("the writer thread panicked".to_owned()))?;
         let stored = read(kubectl(kubeconfig).args(["get", "configmap", OBJECT, "-o", FIELD]))?;
         read(kubectl(kubeconfig).args(["delete", "configmap", OBJECT]))?;
-        // A write that was not acknowledged may have been made all the same.
+        // The stored value can be higher, because an unacknowledged write may still have been committed.
         let kept = stored
             .parse::<u32>()
             .is_ok_and(|stored| stored >= told.last);
@@ -84,7 +84,7 @@ impl Writes {
         }
         let last = told.last;
         Err(Failure::Broken(format!(
-            "write {last} was acknowledged, and a server has {stored:?}"
+            "write {last} was acknowledged, but the server has {stored:?}"
         )))
     }
 }
@@ -118,7 +118,7 @@ fn write(kubeconfigs: &[PathBuf], stop: &AtomicBool) -> Told {
         }
         shell::pause(PACE);
     }
-    // A stream that never recovered must not look like one that did.
+    // Include the time since the last success, in case the writes never recovered.
     told.longest_gap = told.longest_gap.max(last_success.elapsed());
     told
 }

@@ -1,9 +1,9 @@
-//! The text of a kubeconfig as kubectl reads it: like a manifest, with null and empty fields counting as unset.
+//! Parses kubeconfig text as kubectl does: like a manifest, with null and empty fields treated as unset.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde_json::Value;
 
-/// The fields that hold a boolean, which YAML 1.1 also spells `yes` and `on`.
+/// The boolean fields. YAML 1.1 also allows values such as `yes` and `on` for them.
 const BOOLEANS: [&str; 2] = ["insecure-skip-tls-verify", "provideClusterInfo"];
 
 /// Reads YAML or JSON.
@@ -16,7 +16,7 @@ pub(super) fn parse<T: DeserializeOwned + Default>(text: &str) -> Result<T, serd
         return Ok(T::default());
     }
     normalize(&mut value);
-    // From a text, because only then do errors name the field, and numbers pass as names.
+    // Deserialize from text: only then do errors name the field, and numbers are accepted as names.
     serde_yaml::from_str(&value.to_string()).map_err(|why| {
         let why = why.to_string();
         let without_position = why.rsplit_once(" at line ").map_or(&*why, |(why, _)| why);

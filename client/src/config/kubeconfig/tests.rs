@@ -68,11 +68,11 @@ fn what_is_wrong_is_named() {
         ("path", "cannot read /etc/skiff/nowhere/ca.crt"),
         (
             "half",
-            "user \"half\" in the kubeconfig has a client certificate or key without the other",
+            "user \"half\" in the kubeconfig has a client certificate or key without the other; set both",
         ),
         (
             "plugin",
-            "the kubeconfig's credential plugin \"false\" has failed: exit status: 1",
+            "the kubeconfig's credential plugin \"false\" failed: exit status: 1",
         ),
     ];
     for (context, expected) in cases {

@@ -1,4 +1,4 @@
-//! What is a node's own, field by field. Worded as Kubernetes' NodeRestriction words it.
+//! Field-level restrictions on what a node may write. Messages follow Kubernetes' NodeRestriction admission plugin.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -11,8 +11,8 @@ use skiff_engine::network::Range;
 use super::is_on;
 use crate::auth::{Origin, gateway};
 
-/// The annotations of its Node that an agent writes. No right and no trust hangs on them; any other
-/// may be somebody's word about the node.
+/// Annotations that an agent may set on its Node. None of them grants permissions or trust. Other annotations may be
+/// statements by administrators or controllers, so a node must not change them.
 const ANNOTATIONS: [&str; 6] = [
     crate::join::AGENT_ID,
     skiff_api::BACK_WITHIN,
@@ -22,8 +22,8 @@ const ANNOTATIONS: [&str; 6] = [
     "network.skiff.io/vtep",
 ];
 
-/// Fields of `metadata` that the servers write, whatever a request brings. `managedFields` are none of
-/// them: only whoever applies changes those, and they can grow without end.
+/// Metadata fields that the server sets regardless of the request, so changes to them are ignored. `managedFields` is
+/// not listed: only server-side apply changes it, and it could grow without limit.
 const SERVERS_WRITE: [&str; 7] = [
     "name",
     "generateName",
@@ -34,16 +34,16 @@ const SERVERS_WRITE: [&str; 7] = [
     "generation",
 ];
 
-/// What a node may say of itself or of one pod, in bytes: everybody who lists them gets all of it.
+/// Size limit in bytes for a Node or pod status written by a node. Every client that lists them receives all of it.
 const STATUS_MAX: usize = 128 << 10;
-/// Its whole Node: administrators' annotations have room in it, and what the servers add.
+/// Size limit for the whole Node, leaving space for annotations from administrators and servers.
 const NODE_MAX: usize = 512 << 10;
-/// An event of a node is a sentence or two.
+/// Size limit for an Event written by a node.
 const EVENT_MAX: usize = 4 << 10;
 
 type Allowed = Result<(), String>;
 
-/// Nobody else's memory is filled by what a node writes.
+/// Enforces the size limits, so that a node cannot exhaust the memory of servers or clients.
 pub(super) fn size(node: &str, new: &Object) -> Allowed {
     let whole = new.body().len();
     let (bytes, most) = match new.kind() {
@@ -58,12 +58,12 @@ pub(super) fn size(node: &str, new: &Object) -> Allowed {
         return Ok(());
     }
     Err(format!(
-        "node {node:?} is not allowed to write {bytes} bytes here, but {most} at most"
+        "node {node:?} is not allowed to write {bytes} bytes; the limit is {most}"
     ))
 }
 
-/// A Node is written by the node of its name: its labels and annotations but for those that are an
-/// administrator's, nothing of its spec, all of its status.
+/// A node may update only its own Node: the status, and the labels and annotations that are reserved for nodes. It may
+/// not change the spec.
 pub(super) fn node(node: &str, old: &Object, new: &Object) -> Allowed {
     let name = new.key().name.as_ref();
     if name != node {
@@ -92,8 +92,9 @@ pub(super) fn node(node: &str, old: &Object, new: &Object) -> Allowed {
     )
 }
 
-/// Nodes on one machine have one address. Who says that it is on another node's machine must ask from
-/// there. A loopback address is good on a server's own machine.
+/// Checks a change of the node's address. Nodes on one machine share an address, so a node may claim another node's
+/// address only if it connects from that address or from loopback. Only a node on a server's machine may claim a
+/// loopback address.
 pub(super) fn address(
     node: &str,
     origin: Option<Origin>,
@@ -106,10 +107,10 @@ pub(super) fn address(
         return Ok(());
     };
     let from = origin.map(|Origin(from)| from.to_canonical());
-    // Clouds tell their machines' secrets at such an address, and gateways would pass them on.
+    // Cloud metadata services serve credentials on link-local addresses, and gateways would proxy requests to them.
     if matches!(address, IpAddr::V4(v4) if v4.is_link_local()) && from != Some(address) {
         return Err(format!(
-            "node {node:?} is not allowed to take the link-local address {address}"
+            "node {node:?} is not allowed to use the link-local address {address}"
         ));
     }
     if from.is_some_and(|from| from == address || from.is_loopback()) {
@@ -122,11 +123,11 @@ pub(super) fn address(
         Some(holder) => {
             let holder = &holder.key().name;
             Err(format!(
-                "node {node:?} is not allowed to take the address {address} of node {holder:?}"
+                "node {node:?} is not allowed to use the address {address} of node {holder:?}"
             ))
         }
         None if address.is_loopback() => Err(format!(
-            "node {node:?} is not on a server's machine: {address} leads nobody to it"
+            "node {node:?} is not on a server's machine, so it cannot be reached at {address}"
         )),
         None => Ok(()),
     }
@@ -141,7 +142,7 @@ pub(super) fn pod(node: &str, pod: &Object) -> Allowed {
     Err(format!("node {node:?} {why}"))
 }
 
-/// Labels say who sends to a pod and who may reach it: that is no node's word.
+/// A node may not change pod metadata: labels determine Service membership and network policy.
 pub(super) fn pod_metadata(node: &str, old: &Object, new: &Object) -> Allowed {
     if old.meta().labels != new.meta().labels {
         return Err(format!(
@@ -152,17 +153,19 @@ pub(super) fn pod_metadata(node: &str, old: &Object, new: &Object) -> Allowed {
     refuse(node, "metadata", fields)
 }
 
-/// A lost pod is replaced and takes no quota: only the servers say that one is.
+/// Only servers may mark a pod as lost, because a lost pod is replaced and no longer counts against quota.
 pub(super) fn pod_reason(node: &str, old: &Object, new: &Object) -> Allowed {
     let is_lost = |pod: &Object| pod.pod().is_some_and(|view| view.lost);
     if is_lost(new) && !is_lost(old) {
-        return Err(format!("node {node:?} is not allowed to call a pod lost"));
+        return Err(format!(
+            "node {node:?} is not allowed to mark a pod as lost"
+        ));
     }
     Ok(())
 }
 
-/// Services and network policies go by the address of a pod: it must be one that the node has to give,
-/// or the node's own for a pod on the host's network.
+/// A pod's IP must be in the node's pod CIDR, or be the node's address for a host-network pod. Services and network
+/// policies rely on it.
 pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State) -> Allowed {
     let of = |pod: &Object| pod.pod()?.ip.map(|address| address.to_canonical());
     let value = new.to_value();
@@ -173,7 +176,7 @@ pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State)
             .and_then(|ip| ip.parse::<IpAddr>().ok());
         if other.map(|address| address.to_canonical()) != of(new) {
             return Err(format!(
-                "node {node:?} is not allowed to give a pod other podIPs than its podIP"
+                "node {node:?} is not allowed to set podIPs that differ from the pod's podIP"
             ));
         }
     }
@@ -194,21 +197,21 @@ pub(super) fn pod_address(node: &str, old: &Object, new: &Object, state: &State)
     }
     let why = "is not allowed to give a pod the address";
     Err(format!(
-        "node {node:?} {why} {address}: it is not one of the node's"
+        "node {node:?} {why} {address}: the address does not belong to the node"
     ))
 }
 
-/// A node confirms the end of a pod that somebody else has deleted.
+/// A node may delete a pod only to complete a deletion that is already in progress.
 pub(super) fn ending(node: &str, pod: &Object) -> Allowed {
     if pod.meta().deletion.is_some() {
         return Ok(());
     }
-    let why = "can only delete pods that are being deleted already";
+    let why = "can only delete pods that are already being deleted";
     Err(format!("node {node:?} {why}"))
 }
 
-/// An event is the node's own if it names the node as its source. It tells of the node's own Node, of
-/// a pod on it or, with an approved gateway, of an Ingress.
+/// A node may write only Events that name it as their source. They must be about its own Node, one of its pods or, for
+/// an approved gateway, an Ingress.
 pub(super) fn event(node: &str, old: Option<&Object>, new: &Object, state: &State) -> Allowed {
     let is_source = |event: &Value| {
         let host = event.pointer("/source/host").and_then(Value::as_str);
@@ -216,7 +219,7 @@ pub(super) fn event(node: &str, old: Option<&Object>, new: &Object, state: &Stat
     };
     if old.is_some_and(|old| !is_source(&old.to_value())) {
         return Err(format!(
-            "node {node:?} is not allowed to modify events of others"
+            "node {node:?} is not allowed to modify events from other sources"
         ));
     }
     let new = new.to_value();
@@ -234,7 +237,7 @@ pub(super) fn event(node: &str, old: Option<&Object>, new: &Object, state: &Stat
     Err(format!("node {node:?} {why}"))
 }
 
-/// Whether the node may tell of what an event is about.
+/// Whether the node may write Events about the Event's involved object.
 fn concerns(node: &str, event: &Value, state: &State) -> bool {
     let text = |field: &str| {
         let found = part(part(event, "involvedObject"), field);
@@ -256,14 +259,14 @@ fn part<'a>(value: &'a Value, field: &str) -> &'a Value {
     value.get(field).unwrap_or(&Value::Null)
 }
 
-/// The fields of an object's `metadata` that a request has changed.
+/// The `metadata` fields that a request changed, ignoring those that the server sets.
 fn changed_metadata(old: &Value, new: &Value) -> BTreeSet<String> {
     let mut fields = changed(part(old, "metadata"), part(new, "metadata"));
     fields.retain(|field| !SERVERS_WRITE.contains(&field.as_str()));
     fields
 }
 
-/// The keys whose values differ between two maps. What is no map has no keys.
+/// The keys whose values differ between two JSON objects. Other JSON values count as empty objects.
 fn changed(old: &Value, new: &Value) -> BTreeSet<String> {
     let maps = [old, new].into_iter().filter_map(Value::as_object);
     let keys = maps.flat_map(Map::keys);

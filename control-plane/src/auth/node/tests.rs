@@ -160,7 +160,10 @@ fn a_node_tells_of_its_own_pods_and_overwrites_nobodys_events() {
     }
     let scheduler = event("", "v1", "Pod", "mine");
     let why = refusal("n1", None, Change::Update(&scheduler, &mine), &state()).unwrap();
-    assert_eq!(why, "node \"n1\" is not allowed to modify events of others");
+    assert_eq!(
+        why,
+        "node \"n1\" is not allowed to modify events from other sources"
+    );
 }
 
 #[test]

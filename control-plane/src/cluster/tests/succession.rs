@@ -105,7 +105,10 @@ async fn the_ca_is_replaced_and_nobody_is_locked_out_without_a_word() {
     let begin = || Some(json!({"do": "begin"}));
     let finish = |force: bool| Some(json!({"do": "finish", "force": force}));
     let no = |answer, words: &str| refused(answer, 409, words);
-    no(a.rotate(&before, finish(true)).await, "there is no new CA");
+    no(
+        a.rotate(&before, finish(true)).await,
+        "no CA rotation is in progress",
+    );
 
     let Running { server, dir } = c;
     server.stop().await;

@@ -197,7 +197,7 @@ async fn a_token_for_another_ca_lets_nobody_in() {
     };
     let body = json!({"node": "n1", "csr": Machine::new().csr()});
     match ask.post::<Value>(&body).await {
-        Err(AskError::Refused(status)) => assert!(status.message.contains("another CA")),
+        Err(AskError::Refused(status)) => assert!(status.message.contains("a different CA")),
         answer => panic!("{answer:?}"),
     }
     a.server.stop().await;

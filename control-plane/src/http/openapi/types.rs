@@ -1,12 +1,12 @@
-//! Types in the words of OpenAPI, from the schema that the server itself uses, with Kubernetes' marks for clients
-//! that merge (`x-kubernetes-…`). Made anew for each request, and without descriptions.
+//! Converts the server's own schema to OpenAPI type definitions, including the `x-kubernetes-…` extensions that clients
+//! need for merging. They are generated for each request and have no descriptions.
 
 use serde_json::{Map, Value, json};
 use skiff_api::json::{entries, flag};
 use skiff_api::schema::{Field, ListKind, Merge, Node, Type};
 use skiff_api::{Kind, Resource};
 
-/// The two versions of OpenAPI that clients ask for.
+/// The OpenAPI version of a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Edition {
     Two,
@@ -14,7 +14,7 @@ pub(super) enum Edition {
 }
 
 impl Edition {
-    /// Where a document keeps its types.
+    /// The `$ref` prefix for type definitions.
     fn home(self) -> &'static str {
         match self {
             Self::Two => "#/definitions/",
@@ -22,7 +22,7 @@ impl Edition {
         }
     }
 
-    /// A text or a number: only the newer version can say that.
+    /// The schema of a value that is either a string or of type `other`. Only v3 can express that; v2 gets a string.
     fn text_or(self, other: &str, format: &str) -> Value {
         match self {
             Self::Two => json!({"type": "string", "format": format}),
@@ -31,7 +31,7 @@ impl Edition {
     }
 }
 
-/// The types of some kinds and all types that they are made of, by name.
+/// The definitions of `kinds` and of all types that they refer to, by name.
 pub(super) fn definitions(
     edition: Edition,
     kinds: impl Iterator<Item = Resource>,
@@ -64,7 +64,7 @@ pub(super) fn definitions(
     types.found
 }
 
-/// A type's name in Kubernetes' documents.
+/// The fully qualified name of a type in Kubernetes' OpenAPI documents.
 fn full_name(name: &str) -> String {
     let home = if name.starts_with("meta.") {
         "apimachinery.pkg.apis"
@@ -74,17 +74,17 @@ fn full_name(name: &str) -> String {
     format!("io.k8s.{home}.{name}")
 }
 
-/// The types so far.
+/// Collects type definitions.
 struct Types {
     edition: Edition,
     found: Map<String, Value>,
 }
 
 impl Types {
-    /// Refers to a type by name, which is described first if it is new.
+    /// Returns a `$ref` to the named type, first adding its definition with `describe` if it is new.
     fn refer(&mut self, name: &str, describe: impl FnOnce(&mut Self) -> Value) -> Value {
         if !self.found.contains_key(name) {
-            // A type may be made of itself.
+            // Insert a placeholder first, because types can be recursive.
             self.found.insert(name.to_owned(), Value::Null);
             let described = describe(self);
             self.found.insert(name.to_owned(), described);
@@ -136,7 +136,7 @@ impl Types {
         }
     }
 
-    /// A custom resource: its schema as its definition has it, with what every object has.
+    /// The schema of a custom resource: that of its CRD plus `apiVersion`, `kind` and `metadata`.
     fn custom(&mut self, schema: &Value) -> Value {
         let mut whole = match self.edition {
             Edition::Two => for_edition_two(schema),
@@ -159,7 +159,7 @@ impl Types {
         whole
     }
 
-    /// An object with its fields.
+    /// The schema of an object type and its fields.
     fn object(&mut self, of: Type<'_>) -> Value {
         let fields = of.fields().iter();
         let fields = fields.map(|field| (field.name.to_string(), self.field(field, of)));
@@ -177,7 +177,7 @@ impl Types {
         object
     }
 
-    /// A field's type, with what a strategic merge patch does to it.
+    /// The schema of a field, with its strategic merge patch extensions.
     fn field(&mut self, field: &Field, of: Type<'_>) -> Value {
         let mut described = self.describe(of.at(field.node));
         let merges = matches!(field.merge, Merge::Items | Merge::ByKey(_));
@@ -192,7 +192,7 @@ impl Types {
             return described;
         }
         if self.edition == Edition::Three && described.get("$ref").is_some() {
-            // Nothing may stand beside a reference.
+            // In v3 a `$ref` may have no sibling keys, so wrap it.
             described = json!({"allOf": [described]});
         }
         extend(&mut described, "patch-strategy", strategies.join(","));
@@ -203,8 +203,8 @@ impl Types {
     }
 }
 
-/// The types of a custom resource's schema. Where version 2 has no word for what is allowed, anything is: clients that
-/// check by it must refuse no valid object.
+/// Converts a custom resource's schema to OpenAPI v2. Parts that v2 cannot express allow any value, so that client-side
+/// validation never rejects a valid object.
 fn for_edition_two(schema: &Value) -> Value {
     let open = [
         "/nullable",
@@ -226,7 +226,7 @@ fn for_edition_two(schema: &Value) -> Value {
     parts.collect()
 }
 
-/// Adds what only Kubernetes says of a type.
+/// Adds an `x-kubernetes-…` extension to a schema.
 fn extend(described: &mut Value, extension: &str, value: impl Into<Value>) {
     if let Some(described) = described.as_object_mut() {
         described.insert(format!("x-kubernetes-{extension}"), value.into());

@@ -1,5 +1,5 @@
-//! The OpenAPI v2 document in gnostic's protobuf encoding (`openapi.v2.Document`), with what kubectl reads from
-//! it: that patches take `dryRun`, and the types. Field numbers are those of gnostic's `OpenAPIv2.proto`.
+//! The OpenAPI v2 document in gnostic's protobuf encoding (`openapi.v2.Document`). It contains only what kubectl reads:
+//! the schemas, and that patches accept `dryRun`. Field numbers come from gnostic's `OpenAPIv2.proto`.
 
 use serde_json::{Map, Value};
 use skiff_api::Resource;
@@ -33,10 +33,10 @@ const SCHEMA_TYPE: u8 = 22;
 const SCHEMA_ITEMS: u8 = 23;
 const SCHEMA_PROPERTIES: u8 = 25;
 const SCHEMA_VENDOR_EXTENSION: u8 = 31;
-/// The only field of messages that are there to hold another one.
+/// Field number of the only field of a wrapper message.
 const INNER: u8 = 1;
 
-/// The document's bytes, with types as they stand in the JSON form.
+/// Encodes the document. `definitions` are the schemas in their JSON form.
 pub(super) fn document(
     definitions: &Map<String, Value>,
     served: impl Iterator<Item = Resource>,
@@ -94,12 +94,12 @@ fn schema(schema: &Value) -> Message {
     })
 }
 
-/// A schema in a message of its own.
+/// Encodes a schema inside a wrapper message.
 fn within(value: &Value) -> Message {
     Message::default().message(INNER, &schema(value))
 }
 
-/// What only Kubernetes' clients understand, as YAML.
+/// Encodes a vendor extension, whose value is YAML.
 fn extension(name: &str, yaml: &str) -> Message {
     Message::default()
         .text(NAMED_NAME, name)
@@ -157,7 +157,7 @@ impl Message {
         self
     }
 
-    /// Seven bits a byte, the lowest first.
+    /// Appends a varint: seven bits per byte, least significant first.
     fn number(&mut self, mut number: usize) {
         while number >= 0x80 {
             self.0.push(low_bits(number) | 0x80);

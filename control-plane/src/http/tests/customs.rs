@@ -325,7 +325,7 @@ async fn what_is_stored_can_be_read_again_and_is_the_same() {
     let reserved = json!({"!": 1, "$serde_json::private::RawValue": 1});
     post("reserved", reserved.clone())
         .await
-        .fails(400, "no map may have the key");
+        .fails(400, "is reserved and may not be used in any map");
     post("quoted", reserved.to_string().into()).await.is(201);
     let numbers = post("numbers", json!([985.690_694_632_869_5, 1.0]))
         .await

@@ -399,7 +399,7 @@ async fn configurations_are_checked() {
     }
     let conditions = json!({"matchConditions": [{"name": "a", "expression": "false"}]});
     let kept = hooked.install("mutating", "allow", conditions).await;
-    assert!(kept.warnings()[0].contains("evaluates no CEL"));
+    assert!(kept.warnings()[0].contains("does not evaluate CEL"));
 }
 
 #[tokio::test]

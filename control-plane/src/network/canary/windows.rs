@@ -1,5 +1,5 @@
-//! What was counted of each canary's step: gateways tell sums that only grow, and what they grew by
-//! between two reports of the same step is added up. Pure: whoever tells brings the time.
+//! Accumulates request counts for each canary's current step. Gateways report cumulative counters; the increase between
+//! two reports within the same step is added up. Reads no clock; the caller supplies the time.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,15 +8,14 @@ use skiff_api::Key;
 use skiff_api::canary::{BUCKETS, Counts, Observed, Step};
 use skiff_engine::plan::Memory;
 
-/// A gateway that says nothing for so long is gone. One that nobody hears of takes no memory, and a
-/// canary of which nobody tells is not judged.
+/// A gateway's data is dropped after this long without a report. A canary that no gateway reports on is not evaluated.
 const SILENT: Duration = Duration::from_secs(30);
 
-/// By the Ingress' uid.
+/// The window of each canary, keyed by the uid of its Ingress.
 #[derive(Debug, Default)]
 pub(super) struct Windows(BTreeMap<String, Window>);
 
-/// One canary's step.
+/// The accumulated counts of one canary's current step.
 #[derive(Debug)]
 pub(super) struct Window {
     key: Key,
@@ -25,11 +24,11 @@ pub(super) struct Window {
     stable: Counts,
     canary: Counts,
     told: bool,
-    /// By the gateway.
+    /// The last report of each gateway.
     last: BTreeMap<String, Last>,
 }
 
-/// What a gateway told last.
+/// A gateway's most recent report.
 #[derive(Debug)]
 struct Last {
     instance: String,
@@ -40,7 +39,7 @@ struct Last {
 }
 
 impl Windows {
-    /// Takes what an instance of a gateway has observed.
+    /// Records the observations of one gateway instance.
     pub(super) fn take(
         &mut self,
         (gateway, instance): (&str, &str),
@@ -67,7 +66,7 @@ impl Windows {
         window.take(gateway, last);
     }
 
-    /// Forgets gateways that are silent, and canaries of which no gateway tells.
+    /// Drops gateways whose last report has expired, and canaries left without a gateway.
     pub(super) fn drop_silent(&mut self, now: Instant) {
         self.0.retain(|_, window| {
             let is_heard = |last: &Last| now.saturating_duration_since(last.at) < SILENT;
@@ -76,7 +75,7 @@ impl Windows {
         });
     }
 
-    /// Keeps those that `keep` says, after it has seen them.
+    /// Keeps the windows for which `keep` returns true. `keep` may modify them.
     pub(super) fn retain(&mut self, mut keep: impl FnMut(&str, &mut Window) -> bool) {
         self.0.retain(|uid, window| keep(uid, window));
     }
@@ -93,7 +92,7 @@ impl Window {
         &self.key
     }
 
-    /// The step that the Ingress is at now: another one begins with nothing.
+    /// Sets the step that the Ingress is at now. A different step resets the counts.
     pub(super) fn enter(&mut self, step: &Step, now: Instant) {
         if self.step == *step {
             return;
@@ -117,8 +116,8 @@ impl Window {
 
     fn take(&mut self, gateway: &str, next: Last) {
         let known = self.last.get(gateway);
-        // Between these two the gateway may have gone from step to step, or have started anew: what
-        // it counted meanwhile is nobody's.
+        // Count the increase only between reports of the same instance in the current step. After a restart or a step
+        // change it cannot be attributed to a step.
         let same = |last: &&Last| {
             last.instance == next.instance && last.step == self.step && next.step == self.step
         };
@@ -134,7 +133,7 @@ impl Window {
     }
 }
 
-/// Counts without the buckets that there are none of.
+/// Drops latency buckets whose index is out of range.
 fn known(mut counts: Counts) -> Counts {
     counts.latency.retain(|bucket, _| *bucket < BUCKETS);
     counts

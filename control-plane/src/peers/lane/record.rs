@@ -1,23 +1,23 @@
-//! Requests and answers as frames: `id u64 | fields u16 | (length u32 | bytes)… | body`, numbers
-//! little-endian. The fields are the first line and then names and values of headers in turn.
+//! Encodes requests and responses as frames: `id u64 | fields u16 | (length u32 | bytes)… | body`, little-endian. The
+//! fields are the method and path (or the status code), followed by alternating header names and values.
 
 use bytes::{Buf as _, Bytes};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 
 use crate::peers::frame::{self, TooLong};
 
-/// A request on a lane is small: a large one would hold up those behind it.
+/// Size limit of a request frame. A large one would delay the ones behind it.
 pub(super) const ASKED_BYTES_MAX: usize = 128 << 10;
-/// Its answer is an object, which may be larger.
+/// Size limit of a response frame. It holds a whole object, which may be larger than the request.
 pub(super) const ANSWER_BYTES_MAX: usize = 16 << 20;
 
-/// Tells requests under way apart.
+/// Identifies a request on the stream.
 pub(super) type Id = u64;
 
-/// Appends a request.
+/// Appends a request frame.
 ///
 /// # Errors
-/// [`TooLong`] if it is too large for a lane.
+/// [`TooLong`] if the request is too large for the forwarding stream.
 pub(super) fn append_request(
     id: Id,
     request: &Request<Bytes>,
@@ -35,7 +35,7 @@ pub(super) fn append_request(
     })
 }
 
-/// Reads a request, or nothing if these bytes are none.
+/// Decodes a request frame; `None` if it is malformed.
 pub(super) fn read_request(frame: Bytes) -> Option<(Id, Request<Bytes>)> {
     let (id, mut fields, body) = read_record(frame)?;
     let method = Method::from_bytes(&fields.next()?).ok()?;
@@ -47,10 +47,10 @@ pub(super) fn read_request(frame: Bytes) -> Option<(Id, Request<Bytes>)> {
     Some((id, request))
 }
 
-/// Appends an answer.
+/// Appends a response frame.
 ///
 /// # Errors
-/// [`TooLong`] if it is larger than an object can be.
+/// [`TooLong`] if the response exceeds the size limit.
 pub(super) fn append_answer(
     id: Id,
     answer: &Response<Bytes>,
@@ -64,7 +64,7 @@ pub(super) fn append_answer(
     })
 }
 
-/// Reads an answer, or nothing if these bytes are none.
+/// Decodes a response frame; `None` if it is malformed.
 pub(super) fn read_answer(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
     let (id, mut fields, body) = read_record(frame)?;
     let status = StatusCode::from_bytes(&fields.next()?).ok()?;
@@ -74,10 +74,11 @@ pub(super) fn read_answer(frame: Bytes) -> Option<(Id, Response<Bytes>)> {
     Some((id, answer))
 }
 
-/// Appends the word that no request from this one on is taken, and none will be: they had no effect.
+/// Appends the end marker. It tells the client that the requests from `untaken` on were not processed and never will
+/// be.
 ///
 /// # Errors
-/// None: it is short.
+/// Never fails, because the marker is short.
 pub(super) fn append_end(untaken: Id, out: &mut Vec<u8>) -> Result<(), TooLong> {
     frame::append(out, ANSWER_BYTES_MAX, |out| {
         out.extend_from_slice(&untaken.to_le_bytes());
@@ -85,7 +86,7 @@ pub(super) fn append_end(untaken: Id, out: &mut Vec<u8>) -> Result<(), TooLong> 
     })
 }
 
-/// Reads that word, or nothing if the frame is something else: whatever else there is, is longer.
+/// Decodes an end marker; `None` for other frames, which are all longer.
 pub(super) fn read_end(frame: &[u8]) -> Option<Id> {
     frame.try_into().map(Id::from_le_bytes).ok()
 }
@@ -98,7 +99,7 @@ fn append_record(id: Id, line: &[&[u8]], headers: &HeaderMap, body: &[u8], out: 
     let pairs = pairs.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]);
     let mut count = 0_u16;
     for field in line.iter().copied().chain(pairs) {
-        // No head is so large that these would not do: a frame of such a length is refused.
+        // Saturation is harmless: headers that large exceed the frame limit and are rejected.
         count = count.saturating_add(1);
         let len = u32::try_from(field.len()).unwrap_or(u32::MAX);
         out.extend_from_slice(&len.to_le_bytes());

@@ -1,4 +1,5 @@
-//! The answering side of a lane: every request runs by itself, and answers go back as they come.
+//! The server side of the forwarding stream. Each request runs in its own task, and responses are sent as they
+//! complete.
 
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,10 +24,10 @@ use super::record::{self, ANSWER_BYTES_MAX, ASKED_BYTES_MAX, Id};
 use crate::handler::Handler;
 use crate::http::reply;
 
-/// While so many bytes of answers wait for the other side, no more requests are taken.
+/// No more requests are read while more than this many bytes of responses are waiting to be sent.
 const ANSWERS_BYTES: usize = 4 << 20;
 
-/// Answers that wait for the connection.
+/// Encoded responses that are waiting to be sent.
 #[derive(Default)]
 struct Answers {
     ready: Mutex<Ready>,
@@ -40,7 +41,7 @@ struct Ready {
     over: bool,
 }
 
-/// The answer to a lane's request: it takes requests from its body until either side ends it.
+/// Serves a forwarding stream: reads requests from the body and streams the responses, until either side closes it.
 pub(in crate::peers) fn serve(
     inner: Arc<Inner>,
     from: u64,
@@ -73,12 +74,11 @@ async fn take(inner: Arc<Inner>, from: u64, requests: Incoming, handler: Handler
     let untaken = taken.load(Ordering::Relaxed);
     answers.push(|out| record::append_end(untaken, out));
     running.close();
-    // Those that take longer are lost.
+    // Requests that take longer get no response.
     drop(tokio::time::timeout(DRAIN_MAX, running.wait()).await);
 }
 
-/// Takes requests for as long as they come and are wanted. A request that was not taken to its end is
-/// not begun.
+/// Reads and starts requests while they arrive and `wanted` holds. An incomplete request is never started.
 async fn take_requests(
     mut requests: Incoming,
     handler: &Handler,
@@ -96,10 +96,10 @@ async fn take_requests(
             let frame = match frames.next() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
-                Err(error) => return tracing::warn!(%error, "a server's request cannot be read"),
+                Err(error) => return tracing::warn!(%error, "cannot decode a forwarded request"),
             };
             let Some((id, request)) = record::read_request(frame) else {
-                return tracing::warn!("a server's request cannot be read");
+                return tracing::warn!("cannot decode a forwarded request");
             };
             answers.wait_for_room().await;
             let Ok(turn) = room.clone().acquire_owned().await else {
@@ -133,7 +133,7 @@ async fn collect(answered: Response) -> http::Response<Bytes> {
 }
 
 fn too_large() -> http::Response<Bytes> {
-    let message = "the answer is too large to be passed on; the request may have been carried out";
+    let message = "the response is too large to forward; the request may have taken effect";
     let status = Status::failure(Reason::InternalError, message);
     let body = serde_json::to_vec(&status).unwrap_or_default();
     let mut answer = http::Response::new(body.into());
@@ -147,12 +147,12 @@ impl Answers {
         {
             let mut ready = lock(&self.ready);
             if ready.over {
-                // Nobody is there to take it.
+                // The stream is closed, so drop the response.
                 return;
             }
             if let Err(error) = append(&mut ready.bytes) {
-                // The asking side hears of it at the end: without an answer it is lost.
-                tracing::error!(%error, "an answer to a server was not sent");
+                // The client reports the request as lost when the stream ends.
+                tracing::error!(%error, "cannot encode the response to a forwarded request");
             }
         }
         self.arrived.notify_one();
@@ -177,7 +177,7 @@ impl Answers {
         }))
     }
 
-    /// All that wait; nothing once it is over.
+    /// Waits for responses and returns all that are queued; `None` once the stream has ended.
     async fn frames(&self) -> Option<Bytes> {
         loop {
             {
@@ -201,7 +201,7 @@ impl Ready {
     }
 }
 
-/// Whoever gives answers. Without it there are no more.
+/// Guard held by the task that produces responses. Dropping it ends the response stream.
 struct Ending(Arc<Answers>);
 
 impl Drop for Ending {
@@ -210,7 +210,7 @@ impl Drop for Ending {
     }
 }
 
-/// Whoever takes the answers. Once it is gone nobody has to wait for it.
+/// Guard held by the response body. Dropping it ends the stream and wakes the task that waits for buffer space.
 struct Taker(Arc<Answers>);
 
 impl Drop for Taker {

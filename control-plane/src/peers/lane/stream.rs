@@ -1,5 +1,4 @@
-//! The asking side of a lane's stream: frames that wait for the connection, and who waits for
-//! which answer.
+//! The client side of the forwarding stream: queues request frames and matches responses to the waiting callers.
 
 use std::collections::{HashMap, VecDeque};
 use std::convert::Infallible;
@@ -22,7 +21,7 @@ use super::record::{self, ANSWER_BYTES_MAX, Id};
 
 type Answered = Result<Response<Bytes>, ForwardError>;
 
-/// A stream that is open, or was.
+/// A forwarding stream, open or closed.
 pub(super) struct Stream {
     member: u64,
     state: Mutex<State>,
@@ -31,22 +30,22 @@ pub(super) struct Stream {
 
 #[derive(Default)]
 struct State {
-    /// Requests that the connection has not taken yet, as frames, one after the other from `sent` on.
-    /// One that nobody waits for any more is empty.
+    /// Request frames not yet handed to the connection, with consecutive ids starting at `sent`. The frame of a
+    /// cancelled request is empty.
     unsent: VecDeque<Vec<u8>>,
     sent: Id,
     waiting: HashMap<Id, oneshot::Sender<Answered>>,
-    /// No more requests are sent.
+    /// Set once no more requests may be sent.
     closed: bool,
 }
 
-/// Why there will be no more answers.
+/// Why the stream ended.
 enum End {
-    /// The member took nothing that was sent.
+    /// The member processed none of the requests.
     Untaken(String),
-    /// It knows no lanes.
+    /// The member does not support the forwarding stream.
     Unknown,
-    /// What the connection took may have had its effect.
+    /// The stream broke. Requests already handed to the connection may have taken effect.
     Broken(String),
 }
 
@@ -54,7 +53,7 @@ impl Stream {
     /// Opens a stream on a connection to the member.
     ///
     /// # Errors
-    /// [`ForwardError::Unreachable`] if there is no such request.
+    /// [`ForwardError::Unreachable`] if the stream's HTTP request cannot be built.
     pub(super) fn open(
         link: &Arc<Link>,
         sender: SendRequest<Body>,
@@ -70,7 +69,7 @@ impl Stream {
         tokio::spawn(async move {
             let answers = running.0.take_answers(sender, request);
             let end = link.stop.run_until_cancelled(answers).await;
-            let end = end.unwrap_or_else(|| End::Broken("its connection was closed".into()));
+            let end = end.unwrap_or_else(|| End::Broken("the connection was closed".into()));
             if matches!(end, End::Unknown) {
                 link.lane.forget();
             }
@@ -88,8 +87,8 @@ impl Stream {
         lock(&self.state).waiting.len()
     }
 
-    /// Sends a request; nothing if it is too large. Whoever stops waiting takes back a request that the
-    /// connection has not taken yet; any other one has its effect.
+    /// Queues a request; `None` if it is too large. Dropping the future cancels the request only if it was not handed
+    /// to the connection yet.
     pub(super) fn ask(
         self: &Arc<Self>,
         request: &Request<Bytes>,
@@ -101,7 +100,7 @@ impl Stream {
             let mut frame = Vec::new();
             record::append_request(id, request, &mut frame).ok()?;
             if state.closed {
-                let unreachable = self.unreachable("its connection was closed".into());
+                let unreachable = self.unreachable("the connection was closed".into());
                 drop(answer.send(Err(unreachable)));
             } else {
                 state.unsent.push_back(frame);
@@ -118,7 +117,7 @@ impl Stream {
             let answered = answered.await;
             let member = waiting.stream.member;
             answered.unwrap_or_else(|_| {
-                let why = "nobody waited for its answer".into();
+                let why = "the request was dropped without a response".into();
                 Err(ForwardError::Lost { member, why })
             })
         })
@@ -129,7 +128,7 @@ impl Stream {
         ForwardError::Unreachable { member, why }
     }
 
-    /// The body of the stream's request.
+    /// The HTTP request body that carries the request frames.
     fn asked(self: Arc<Self>) -> Body {
         Body::from_stream(stream::unfold(self, |stream| async move {
             let frames = stream.frames().await?;
@@ -137,7 +136,7 @@ impl Stream {
         }))
     }
 
-    /// The next frames, all that wait; nothing once the stream is closed.
+    /// Waits for request frames and returns all that are queued; `None` once the stream is closed.
     async fn frames(&self) -> Option<Bytes> {
         loop {
             {
@@ -156,7 +155,7 @@ impl Stream {
         }
     }
 
-    /// Hands out answers until there are no more.
+    /// Sends the stream's HTTP request and dispatches responses until the stream ends.
     async fn take_answers(&self, mut sender: SendRequest<Body>, request: Request<Body>) -> End {
         let response = match sender.try_send_request(request).await {
             Ok(response) => response,
@@ -171,7 +170,7 @@ impl Stream {
             StatusCode::NOT_FOUND => End::Unknown,
             code => {
                 let why = text_of(response.into_body()).await;
-                End::Untaken(format!("it answered {code}: {why}"))
+                End::Untaken(format!("the server returned {code}: {why}"))
             }
         }
     }
@@ -182,7 +181,7 @@ impl Stream {
             let bytes = match body.frame().await {
                 Some(Ok(frame)) => frame.into_data().unwrap_or_default(),
                 Some(Err(err)) => return End::Broken(chain(&err)),
-                None => return End::Broken("it ended the stream".into()),
+                None => return End::Broken("the server closed the stream".into()),
             };
             frames.push(&bytes);
             loop {
@@ -196,18 +195,18 @@ impl Stream {
                     continue;
                 }
                 let Some((id, answer)) = record::read_answer(frame) else {
-                    return End::Broken("an answer cannot be read".into());
+                    return End::Broken("cannot decode a response".into());
                 };
                 let waiting = lock(&self.state).waiting.remove(&id);
                 if let Some(waiting) = waiting {
-                    // Who does not wait any more does not want it.
+                    // The caller may have stopped waiting.
                     drop(waiting.send(Ok(answer)));
                 }
             }
         }
     }
 
-    /// The member takes none of the requests from this one on. Those before it may still be answered.
+    /// Closes the stream and fails the requests from `untaken` on as unsent. Earlier ones may still get a response.
     fn give_back(&self, untaken: Id) {
         let given_back: Vec<_> = {
             let mut state = lock(&self.state);
@@ -217,12 +216,12 @@ impl Stream {
         };
         self.arrived.notify_one();
         for (_, answer) in given_back {
-            let unreachable = self.unreachable("it takes no more requests".into());
+            let unreachable = self.unreachable("the server no longer accepts requests".into());
             drop(answer.send(Err(unreachable)));
         }
     }
 
-    /// Tells everybody who waits what became of their requests.
+    /// Closes the stream and fails all waiting requests, as unsent or as lost.
     fn close(&self, end: &End) {
         let (waiting, sent) = {
             let mut state = lock(&self.state);
@@ -237,7 +236,8 @@ impl Stream {
                     why: why.clone(),
                 },
                 End::Broken(why) | End::Untaken(why) => self.unreachable(why.clone()),
-                End::Unknown => self.unreachable("it is of an older version".into()),
+                End::Unknown => self
+                    .unreachable("the server is too old to support the forwarding stream".into()),
             };
             drop(answer.send(Err(outcome)));
         }
@@ -245,24 +245,25 @@ impl Stream {
 }
 
 impl State {
-    /// Ends the stream's request, once it is polled again.
+    /// Marks the stream closed. The request body ends when it is next polled.
     fn close(&mut self) {
         self.closed = true;
         self.unsent = VecDeque::new();
     }
 }
 
-/// Whoever takes answers. Without it nobody would ever be told.
+/// Guard held by the task that reads responses. Dropping it fails all waiting requests, so that none waits forever.
 struct Running(Arc<Stream>);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0
-            .close(&End::Broken("nobody takes its answers".into()));
+        self.0.close(&End::Broken(
+            "the task that reads responses has stopped".into(),
+        ));
     }
 }
 
-/// Somebody waits for an answer.
+/// Guard for a request that awaits its response. Dropping it cancels the request if it is still unsent.
 struct Waiting {
     stream: Arc<Stream>,
     id: Id,

@@ -102,10 +102,10 @@ fn keys_of_another_ca_are_refused_before_anything_is_written() {
     let cases = [
         (
             foreign,
-            "the CA is of no use: the backup is of a cluster with another",
+            "cannot use this CA: the backup was taken from a cluster with a different CA",
         ),
-        (mixed, "the CA is of no use: ca.key does not fit ca.crt"),
-        (broken, "the CA is of no use: ca.key holds no private key"),
+        (mixed, "cannot use this CA: ca.key does not match ca.crt"),
+        (broken, "cannot use this CA: ca.key holds no private key"),
     ];
     for (keys, expected) in cases {
         let err = restored(&target, read(&one.backup), Some(&keys)).unwrap_err();

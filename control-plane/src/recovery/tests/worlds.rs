@@ -224,7 +224,7 @@ fn revisions_that_would_run_out_are_refused() {
     let err = restore(&mut fresh(7).config(), sample(), u64::MAX).unwrap_err();
     assert_eq!(
         err.to_string(),
-        format!("revision 31 cannot be moved on by {}", u64::MAX)
+        format!("cannot advance revision 31 by {}", u64::MAX)
     );
 }
 

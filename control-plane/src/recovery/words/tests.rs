@@ -16,12 +16,12 @@ fn a_lone_survivor() {
     assert_data_eq!(
         told(&[survivor(2, 7, 1234)]),
         str![[r#"
-server "b" (member 2): last entry 1234 of term 7, 1232 known to be committed, checkpoint at 10, term 8, revision 1229
-The group at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3); it takes 2 of them to go on
-Nothing is known of server "a" (member 1), server "c" (member 3): if a data directory of theirs can still be read, name it too, with --data-dir or --survivor
-Everything up to entry 1234 would be kept, as server "b" (member 2) has it
-Entries 1233 to 1234 may have been acknowledged or not; they would be kept, too
-Writes behind entry 1234 that only the missing members acknowledged would be lost, and nobody can tell whether there were any
+server "b" (member 2): last entry 1234 of term 7, committed up to 1232, checkpoint at 10, term 8, revision 1229
+Voters at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3); the quorum is 2
+No data from server "a" (member 1), server "c" (member 3): if one of their data directories is still readable, add it with --data-dir or --survivor
+Everything up to entry 1234 would be kept, as stored on server "b" (member 2)
+The last entries (1233 to 1234) may not have been acknowledged, but would be kept too
+The last writes before the failure may be lost: the missing members may have acknowledged writes after entry 1234
 
 "#]]
     );
@@ -40,14 +40,14 @@ fn a_worse_one_beside_a_better_one() {
     assert_data_eq!(
         told(&[group(worse), group(survivor(2, 8, 1234))]),
         str![[r#"
-server "a" (member 1): last entry 1000 of term 7, 1000 known to be committed, checkpoint at 10, term 8, revision 995
-server "b" (member 2): last entry 1234 of term 8, 1232 known to be committed, checkpoint at 10, term 9, revision 1229
-The group at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3), member 4, member 5; it takes 3 of them to go on
-Nothing is known of server "c" (member 3), member 4, member 5: if a data directory of theirs can still be read, name it too, with --data-dir or --survivor
-STOP: server "b" (member 2) has more: up to entry 1234 of term 8, and server "a" (member 1) only up to entry 1000 of term 7. Recover that one
-STOP: entries 1001 to 1232 were acknowledged, server "a" (member 1) does not have them, and they would be lost
-Everything up to entry 1000 would be kept, as server "a" (member 1) has it
-Writes behind entry 1000 that only the missing members acknowledged would be lost, and nobody can tell whether there were any
+server "a" (member 1): last entry 1000 of term 7, committed up to 1000, checkpoint at 10, term 8, revision 995
+server "b" (member 2): last entry 1234 of term 8, committed up to 1232, checkpoint at 10, term 9, revision 1229
+Voters at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3), member 4, member 5; the quorum is 3
+No data from server "c" (member 3), member 4, member 5: if one of their data directories is still readable, add it with --data-dir or --survivor
+STOP: server "b" (member 2) is more up to date: it has entry 1234 of term 8, while server "a" (member 1) only has entry 1000 of term 7. Recover that server instead
+STOP: entries 1001 to 1232 were acknowledged but would be lost, because server "a" (member 1) does not have them
+Everything up to entry 1000 would be kept, as stored on server "a" (member 1)
+The last writes before the failure may be lost: the missing members may have acknowledged writes after entry 1000
 
 "#]]
     );
@@ -58,14 +58,14 @@ fn a_quorum() {
     assert_data_eq!(
         told(&[survivor(1, 7, 1234), survivor(2, 7, 1234)]),
         str![[r#"
-server "a" (member 1): last entry 1234 of term 7, 1232 known to be committed, checkpoint at 10, term 8, revision 1229
-server "b" (member 2): last entry 1234 of term 7, 1232 known to be committed, checkpoint at 10, term 8, revision 1229
-The group at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3); it takes 2 of them to go on
-Nothing is known of server "c" (member 3): if a data directory of theirs can still be read, name it too, with --data-dir or --survivor
-STOP: these are enough to go on. Start their servers instead: nothing is lost, and nothing needs to be recovered
-Everything up to entry 1234 would be kept, as server "a" (member 1) has it
-Entries 1233 to 1234 may have been acknowledged or not; they would be kept, too
-Nothing that was acknowledged would be lost
+server "a" (member 1): last entry 1234 of term 7, committed up to 1232, checkpoint at 10, term 8, revision 1229
+server "b" (member 2): last entry 1234 of term 7, committed up to 1232, checkpoint at 10, term 8, revision 1229
+Voters at entry 1234: server "a" (member 1), server "b" (member 2), server "c" (member 3); the quorum is 2
+No data from server "c" (member 3): if one of their data directories is still readable, add it with --data-dir or --survivor
+STOP: these members still form a quorum. Start their servers instead: nothing is lost, and no recovery is needed
+Everything up to entry 1234 would be kept, as stored on server "a" (member 1)
+The last entries (1233 to 1234) may not have been acknowledged, but would be kept too
+No acknowledged write would be lost
 
 "#]]
     );
@@ -82,12 +82,12 @@ fn a_change_of_members_under_way() {
     assert_data_eq!(
         told(&[changing]),
         str![[r#"
-server "a" (member 1): last entry 1234 of term 7, 1232 known to be committed, checkpoint at 10, term 8, revision 1229
-The group at entry 1234: server "a" (member 1), member 4, member 5; it takes 2 of them to go on, and, since a change of members is under way, a majority of server "a" (member 1), server "b" (member 2), server "c" (member 3); without a vote: member 6
-Nothing is known of server "b" (member 2), server "c" (member 3), member 4, member 5: if a data directory of theirs can still be read, name it too, with --data-dir or --survivor
-Everything up to entry 1234 would be kept, as server "a" (member 1) has it
-Entries 1233 to 1234 may have been acknowledged or not; they would be kept, too
-Writes behind entry 1234 that only the missing members acknowledged would be lost, and nobody can tell whether there were any
+server "a" (member 1): last entry 1234 of term 7, committed up to 1232, checkpoint at 10, term 8, revision 1229
+Voters at entry 1234: server "a" (member 1), member 4, member 5; the quorum is 2, plus a majority of server "a" (member 1), server "b" (member 2), server "c" (member 3) because a membership change is in progress; learners: member 6
+No data from server "b" (member 2), server "c" (member 3), member 4, member 5: if one of their data directories is still readable, add it with --data-dir or --survivor
+Everything up to entry 1234 would be kept, as stored on server "a" (member 1)
+The last entries (1233 to 1234) may not have been acknowledged, but would be kept too
+The last writes before the failure may be lost: the missing members may have acknowledged writes after entry 1234
 
 "#]]
     );
@@ -102,8 +102,8 @@ fn one_that_is_alone_already() {
     assert_data_eq!(
         told(&[alone]),
         str![[r#"
-server "a" (member 1): last entry 1234 of term 7, 1232 known to be committed, checkpoint at 10, term 8, revision 1229
-server "a" (member 1) is the only member of its group already: there is nothing to do but to start it
+server "a" (member 1): last entry 1234 of term 7, committed up to 1232, checkpoint at 10, term 8, revision 1229
+server "a" (member 1) is already the only member of its cluster: just start it
 
 "#]]
     );

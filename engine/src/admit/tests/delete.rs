@@ -238,7 +238,7 @@ fn wrong_options_are_refused() {
         (
             json!({"preconditions": {"uid": 7}}),
             400,
-            "DeleteOptions: preconditions must be text",
+            "DeleteOptions: preconditions must be strings",
         ),
     ];
     for (value, code, message) in cases {

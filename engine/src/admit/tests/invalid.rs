@@ -190,7 +190,7 @@ fn pods_have_rules() {
         (
             "/spec/containers/0/lifecycle",
             json!({"stopSignal": "SIGRTMIN+16"}),
-            "spec.containers[0].lifecycle.stopSignal: Invalid value: \"SIGRTMIN+16\": must be a signal of Linux, such as SIGTERM",
+            "spec.containers[0].lifecycle.stopSignal: Invalid value: \"SIGRTMIN+16\": must be a Linux signal name, such as SIGTERM",
         ),
         (
             "/spec/containers/0/resources",

@@ -16,7 +16,7 @@ fn node(spec: Value, addresses: Value) -> Value {
 
 #[test]
 fn a_range_for_pods_lies_in_the_clusters_and_in_no_other_nodes() {
-    let outside = "must lie in the range of the cluster's pods, 10.42.0.0/16";
+    let outside = "must be within the cluster's pod range, 10.42.0.0/16";
     let taken = "overlaps with 10.42.2.0/24 of node \"n2\"";
     let cases = [
         ("10.42.1.0/24", ""),
@@ -28,7 +28,7 @@ fn a_range_for_pods_lies_in_the_clusters_and_in_no_other_nodes() {
         ("0.0.0.0/1", outside),
         ("100.66.77.7/32", outside),
         ("10.42.1.7/24", "must begin with the range's first address"),
-        ("here", "no range of IPv4 addresses"),
+        ("here", "not an IPv4 CIDR range"),
     ];
     let state = cluster();
     for (range, expected) in cases {
@@ -70,17 +70,17 @@ fn an_address_is_one_that_a_machine_can_have() {
         (
             "InternalIP",
             "10.42.9.9",
-            "range of the cluster's pods, 10.42.0.0/16",
+            "range for the cluster's pods, 10.42.0.0/16",
         ),
         (
             "ExternalIP",
             "10.43.0.1",
-            "range of the cluster's services, 10.43.0.0/16",
+            "range for the cluster's services, 10.43.0.0/16",
         ),
         (
             "InternalIP",
             "::ffff:10.43.0.1",
-            "range of the cluster's services",
+            "range for the cluster's services",
         ),
     ];
     let state = cluster();

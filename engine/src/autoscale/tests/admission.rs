@@ -36,8 +36,8 @@ fn what_cannot_be_done_is_refused() {
         assert!(message.contains(words), "{message}");
     }
     for (name, text, words) in [
-        (ZERO_AFTER, "soon", "a time like"),
-        (ZERO_AFTER, "5m", "needs a metric"),
+        (ZERO_AFTER, "soon", "a duration like"),
+        (ZERO_AFTER, "5m", "requires an Object metric"),
         (V2_FIELDS, "{", "Forbidden"),
     ] {
         let message = admitted(json!({}), &json!({name: text}))

@@ -1,17 +1,17 @@
-//! What Kubernetes asks of the schema of a custom resource: that it is structural, which means that each field's type
-//! stands where the field is named.
+//! Validates that a custom resource's schema is structural, as Kubernetes requires: every declared field must also
+//! declare its type.
 
 use serde_json::Value;
 use skiff_api::definition;
 
 use crate::admit::field::{At, Errors};
 
-/// Parts of a schema that have no place in one for custom resources.
+/// JSON Schema keywords that are not allowed for custom resources.
 const FORBIDDEN: [&str; 4] = ["$ref", "definitions", "dependencies", "patternProperties"];
-/// Parts that only check, in which no types may stand.
+/// Keywords whose subschemas only validate values and do not declare types.
 const ALTERNATIVES: [&str; 3] = ["allOf", "anyOf", "oneOf"];
 
-/// Checks the schema of a version.
+/// Validates the `openAPIV3Schema` of one version.
 pub(super) fn validate(schema: &At<'_, '_>, errors: &mut Errors) {
     if !schema.exists() {
         return errors.required(schema, "schemas are required");
@@ -24,7 +24,7 @@ pub(super) fn validate(schema: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Whether there are rules in CEL in a schema.
+/// Whether the schema contains CEL rules at any depth.
 pub(super) fn has_rules(schema: &Value) -> bool {
     match schema {
         Value::Object(fields) => {
@@ -91,7 +91,7 @@ fn structural(schema: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the patterns of a schema and of its alternatives.
+/// Checks that the regular expressions in a schema and its `allOf`, `anyOf`, `oneOf` and `not` subschemas compile.
 fn checks(schema: &At<'_, '_>, errors: &mut Errors) {
     let pattern = schema.field("pattern");
     if let Err(why) = definition::pattern(pattern.text()) {

@@ -1,10 +1,10 @@
-//! The rules of a Job's indexes, its failure policy and its success policy.
+//! Validates a Job's index settings, `podFailurePolicy` and `successPolicy`.
 
 use crate::admit::field::{At, Errors};
 use crate::indexes::Indexes;
 use crate::kinds::workload::non_negative;
 
-/// Kubernetes' bounds on the rules of a policy, and on indexes that are tracked one by one.
+/// Kubernetes' limits on the number of rules in a policy and of individually tracked indexes.
 const RULES_MAX: usize = 20;
 const INDEXES_MAX: i64 = 100_000;
 
@@ -135,7 +135,7 @@ fn success_rule(spec: &At<'_, '_>, rule: &At<'_, '_>, errors: &mut Errors) {
             Some(set) => most = set.len(),
             None => errors.invalid(
                 &indexes,
-                "must be ascending indexes below completions, as 0,2-4",
+                "must be ascending indexes below completions, such as 0,2-4",
             ),
         }
     } else if !count.exists() {

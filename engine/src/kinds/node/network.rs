@@ -1,5 +1,5 @@
-//! What a Node says of the network, against the cluster's ranges and the other Nodes. All nodes route
-//! by it. Checked is what a request sets or changes; what was there before stays.
+//! Validates a Node's pod CIDR and addresses against the cluster's ranges and the other Nodes, because all nodes build
+//! routes from them. Only values that a request sets or changes are checked.
 
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ use crate::kinds::address;
 use crate::network::{Range, Settings};
 use crate::state::State;
 
-/// Checks the ranges for pods and the addresses of a Node; there is no `old` one if it is new.
+/// Validates the pod CIDRs and addresses of a Node. `old` is `None` for a new Node.
 pub(super) fn validate(
     state: &State,
     old: Option<&Object>,
@@ -30,7 +30,10 @@ pub(super) fn validate(
     if differs(&ranges, "/spec/podCIDRs") {
         let mut all = ranges.each();
         if all.next().is_none_or(|first| first.text() != range.text()) || all.next().is_some() {
-            errors.invalid(&ranges, "must hold spec.podCIDR and nothing else");
+            errors.invalid(
+                &ranges,
+                "must contain exactly one entry, equal to spec.podCIDR",
+            );
         }
     }
     if differs(&addresses, "/status/addresses") {
@@ -46,7 +49,7 @@ pub(super) fn validate(
     }
 }
 
-/// A range for pods must be the cluster's to give, and nobody else's.
+/// A pod CIDR must be within the cluster's pod range and must not overlap another node's.
 fn for_pods(state: &State, node: &At<'_, '_>, at: &At<'_, '_>, errors: &mut Errors) {
     let range: Range = match at.text().parse() {
         Ok(range) => range,
@@ -54,7 +57,7 @@ fn for_pods(state: &State, node: &At<'_, '_>, at: &At<'_, '_>, errors: &mut Erro
     };
     let pods = Settings::read(state).pods;
     if !pods.covers(range) {
-        let why = format!("must lie in the range of the cluster's pods, {pods}");
+        let why = format!("must be within the cluster's pod range, {pods}");
         errors.invalid(at, &why);
     }
     let name = node.field("metadata").field("name").text();
@@ -73,7 +76,7 @@ fn range_of(node: &Object) -> Option<Range> {
     node.node()?.pod_cidr.as_deref()?.parse().ok()
 }
 
-/// An address must be able to be that of one machine.
+/// A node address must be a unicast address outside the cluster's pod and service ranges.
 fn own_address(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
     let Some(address) = address::address(at, errors) else {
         return;
@@ -91,7 +94,7 @@ fn own_address(state: &State, at: &At<'_, '_>, errors: &mut Errors) {
     let settings = Settings::read(state);
     for (whose, range) in [("pods", settings.pods), ("services", settings.services)] {
         if range.contains(v4) {
-            let why = format!("may not lie in the range of the cluster's {whose}, {range}");
+            let why = format!("may not be within the range for the cluster's {whose}, {range}");
             errors.invalid(at, &why);
         }
     }

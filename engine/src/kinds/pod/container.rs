@@ -1,4 +1,4 @@
-//! Containers: names, images, ports, environment, mounts.
+//! Validates containers: names, images, ports, environment and mounts.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,13 @@ const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 const PROPAGATIONS: [&str; 3] = ["Bidirectional", "HostToContainer", "None"];
 const MESSAGE_POLICIES: [&str; 2] = ["FallbackToLogsOnError", "File"];
 
-/// What the containers of a pod share.
+/// The pod-level context for validating a container.
 pub(super) struct Pod<'a, 'v> {
-    /// All that it says.
+    /// The pod's spec.
     pub(super) spec: &'a At<'a, 'v>,
-    /// The names of its volumes.
+    /// The names of the pod's volumes.
     pub(super) volumes: BTreeSet<&'v str>,
-    /// Whether it is in the node's own network.
+    /// Whether the pod uses the host network.
     pub(super) host_network: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What Kubernetes fills into a pod. Every function may run twice: the second changes nothing.
+//! Kubernetes' defaults for pods. Every function is idempotent.
 
 use serde_json::{Map, Value, json};
 use skiff_api::image::ImageName;
@@ -10,7 +10,7 @@ use crate::kinds::port::each;
 
 type Fields = Map<String, Value>;
 
-/// The defaults of a pod: those of a template, and those that only a pod gets.
+/// Applies the template defaults, and those that only apply to actual pods.
 pub(super) fn pod(spec: &mut Fields) {
     template(spec);
     fill(spec, "enableServiceLinks", true);
@@ -31,7 +31,7 @@ pub(super) fn pod(spec: &mut Fields) {
     }
 }
 
-/// The defaults of a pod template's spec.
+/// Applies the defaults for a pod template's spec.
 pub(in crate::kinds) fn template(spec: &mut Fields) {
     fill(spec, "restartPolicy", "Always");
     fill(spec, "dnsPolicy", "ClusterFirst");
@@ -45,7 +45,7 @@ pub(in crate::kinds) fn template(spec: &mut Fields) {
     each(spec, "volumes").for_each(volume);
 }
 
-/// The name has an old spelling that some clients still read.
+/// Keeps `serviceAccountName` and the deprecated `serviceAccount` in sync, because some clients still read the latter.
 fn mirror_service_account(spec: &mut Fields) {
     let find = |name: &str| spec.get(name).filter(|v| v.as_str() != Some("")).cloned();
     if let Some(name) = find("serviceAccountName").or_else(|| find("serviceAccount")) {
@@ -94,7 +94,7 @@ fn probe(probe: &mut Fields) {
     fill(probe, "periodSeconds", 10);
     fill(probe, "successThreshold", 1);
     fill(probe, "failureThreshold", 3);
-    // Zero means "not given" on the wire.
+    // On the wire, zero means unset.
     for (name, standard) in [
         ("timeoutSeconds", 1),
         ("periodSeconds", 10),
@@ -160,7 +160,7 @@ fn projection(source: &mut Fields) {
     }
 }
 
-/// A limit without a request asks for all of the limit.
+/// A missing resource request defaults to the limit.
 fn requests_from_limits(container: &mut Fields) {
     let Some(Value::Object(resources)) = container.get_mut("resources") else {
         return;
@@ -177,7 +177,7 @@ fn requests_from_limits(container: &mut Fields) {
     }
 }
 
-/// In the node's own network a container's port is the node's port.
+/// With the host network, `hostPort` defaults to `containerPort`.
 fn host_ports(container: &mut Fields) {
     for port in each(container, "ports") {
         let unset = port.get("hostPort").and_then(Value::as_i64).unwrap_or(0) == 0;

@@ -1,4 +1,4 @@
-//! The rules of a pod's name resolution: all of it ends up in the lines of a file.
+//! Validates a pod's `dnsPolicy` and `dnsConfig`, whose values are written into `resolv.conf`.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use crate::admit::names;
 
 const POLICIES: [&str; 4] = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
 
-/// Kubernetes' bounds.
+/// The same limits as in Kubernetes.
 const SERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 
@@ -48,13 +48,13 @@ pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {
         }
         for part in [name, option.field("value")] {
             if part.text().contains(|c: char| c.is_whitespace()) {
-                errors.invalid(&part, "must not contain white space");
+                errors.invalid(&part, "must not contain whitespace");
             }
         }
     }
 }
 
-/// A domain, the root, or names with underscores as those of service records have.
+/// A search path is a domain name or `.`. Underscores are allowed, as in SRV record names.
 fn search_path(search: &At<'_, '_>, errors: &mut Errors) {
     let text = search.text();
     if text == "." {

@@ -1,15 +1,15 @@
-//! Variables and ports that stand twice in a pod. They are taken as they are; but a client that
-//! merges lists by name, as `kubectl apply` does, may later drop both.
+//! Warnings for duplicate environment variables and ports in a pod. Duplicates are accepted, but a client that merges
+//! lists by key, such as `kubectl apply`, may later drop both entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admit::field::At;
 use crate::kinds::warnings::Warnings;
 
-/// The lists of containers, in the order in which Kubernetes looks at them.
+/// The container lists, in the order in which Kubernetes checks them.
 const CONTAINERS: [&str; 2] = ["initContainers", "containers"];
 
-/// Warns of all of them in a pod's spec.
+/// Warns about duplicate variables and ports in a pod's spec.
 pub(super) fn find(spec: &At<'_, '_>, found: &mut Warnings) {
     for list in CONTAINERS {
         for container in spec.field(list).each() {
@@ -19,7 +19,7 @@ pub(super) fn find(spec: &At<'_, '_>, found: &mut Warnings) {
     ports(spec, found);
 }
 
-/// Warns of variables that hide an earlier one of their name, unless they are made from it.
+/// Warns about variables that shadow an earlier one of the same name, unless they extend it via `$(NAME)`.
 fn variables(container: &At<'_, '_>, found: &mut Warnings) {
     let mut seen = BTreeSet::new();
     for variable in container.field("env").each() {
@@ -38,7 +38,7 @@ fn variables(container: &At<'_, '_>, found: &mut Warnings) {
     }
 }
 
-/// Warns of ports that a pod names twice. Each is compared with the first of its number only.
+/// Warns about duplicate container ports. Each is compared only with the first port of the same number and protocol.
 fn ports(spec: &At<'_, '_>, found: &mut Warnings) {
     let mut first = BTreeMap::new();
     for list in CONTAINERS {
@@ -63,7 +63,7 @@ fn ports(spec: &At<'_, '_>, found: &mut Warnings) {
     }
 }
 
-/// How the places on a node of two definitions of one port go together; `None` if they do.
+/// Describes how two `(hostIP, hostPort)` bindings of one container port conflict; `None` if they do not.
 fn overlap(a: (&str, i64), b: (&str, i64)) -> Option<&'static str> {
     let has_one_address = a.0.is_empty() != b.0.is_empty();
     match (a, b) {

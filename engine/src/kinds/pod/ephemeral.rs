@@ -1,10 +1,10 @@
-//! Ephemeral containers: added to a running pod, and never changed or removed.
+//! Validates ephemeral containers, which can be added to a running pod but never changed or removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admit::field::{At, Errors};
 
-/// Fields that would make the container a part of the pod's service or of its resources.
+/// Forbidden fields: they would make the container part of the pod's service or resource allocation.
 const FORBIDDEN: [&str; 8] = [
     "lifecycle",
     "livenessProbe",
@@ -17,7 +17,7 @@ const FORBIDDEN: [&str; 8] = [
 ];
 const CANNOT: &str = "cannot be set for an Ephemeral Container";
 
-/// Checks the rules that other containers do not have. `targets` are the names of those.
+/// Validates the rules specific to ephemeral containers. `targets` holds the names of the pod's other containers.
 pub(super) fn validate(container: &At<'_, '_>, targets: &BTreeSet<&str>, errors: &mut Errors) {
     let target = container.field("targetContainerName");
     if !target.text().is_empty() && !targets.contains(target.text()) {
@@ -42,7 +42,7 @@ pub(super) fn validate(container: &At<'_, '_>, targets: &BTreeSet<&str>, errors:
     }
 }
 
-/// Refuses ephemeral containers in a new pod or a template.
+/// Rejects ephemeral containers in a new pod or a template.
 pub(super) fn forbid(pod: &At<'_, '_>, detail: &str, errors: &mut Errors) {
     let spec = pod.field("spec");
     let list = spec.field("ephemeralContainers");
@@ -51,7 +51,7 @@ pub(super) fn forbid(pod: &At<'_, '_>, detail: &str, errors: &mut Errors) {
     }
 }
 
-/// Checks that a pod still has the ephemeral containers that it had.
+/// Rejects changes to, and removal of, existing ephemeral containers.
 pub(crate) fn validate_additions(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("spec"), new.field("spec"));
     let list = is.field("ephemeralContainers");

@@ -1,5 +1,5 @@
-//! What the LimitRanges of its namespace give a new pod, and demand of it: Kubernetes' admission plugin
-//! `LimitRanger`, in its words.
+//! Applies a namespace's LimitRange defaults and constraints to pods and claims. Equivalent to Kubernetes'
+//! `LimitRanger` admission plugin, with the same messages.
 
 use std::cmp::Ordering;
 
@@ -13,7 +13,7 @@ use crate::kinds::limit_range::thousandths;
 use crate::kinds::port::each;
 use crate::{State, defects};
 
-/// The items of one type in all LimitRanges of a namespace.
+/// The limits of type `of` from all LimitRanges in a namespace.
 fn bounds(state: &State, namespace: &str, of: &str) -> Vec<Value> {
     let ranges = state.list(Kind::LimitRange, Some(namespace));
     let all = ranges.flat_map(|range| items(&range.to_value(), "/spec/limits").to_vec());
@@ -33,7 +33,7 @@ fn as_enforced(mut item: Value) -> Value {
     item
 }
 
-/// Gives the containers of a new pod the requests and limits that they lack.
+/// Fills in missing container requests and limits from the namespace's LimitRanges.
 pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     for item in bounds(state, namespace, "Container") {
         for containers in ["initContainers", "containers"] {
@@ -51,7 +51,7 @@ pub(crate) fn complete(state: &State, namespace: &str, pod: &mut Value) {
     }
 }
 
-/// Refuses a pod that is out of bounds with 403, and names the first bound.
+/// Rejects a pod that violates a LimitRange with 403, reporting the first violation.
 pub(crate) fn admit(state: &State, namespace: &str, name: &str, pod: &Value) -> Result<(), Status> {
     let refuse = |why: String| Status::forbidden(Kind::Pod, name, &why);
     let containers = || {
@@ -76,7 +76,7 @@ pub(crate) fn admit(state: &State, namespace: &str, name: &str, pod: &Value) -> 
     Ok(())
 }
 
-/// Refuses a claim whose size is out of bounds with 403.
+/// Rejects a claim whose size violates a LimitRange with 403.
 pub(crate) fn admit_claim(
     state: &State,
     namespace: &str,
@@ -97,7 +97,7 @@ pub(crate) fn admit_claim(
         })
 }
 
-/// Refuses a template whose pods would be out of bounds, or invalid with their defaults.
+/// Rejects a template whose pods would violate a LimitRange, or be invalid once its defaults are applied.
 pub(crate) fn admit_template(
     state: &State,
     namespace: &str,
@@ -118,7 +118,7 @@ pub(crate) fn admit_template(
     admit(state, namespace, name, &pod)
 }
 
-/// One of the `requests` or `limits` of a container or of a pod's spec, in thousandths.
+/// A resource's request or limit (per `list`) in a container or pod spec, in thousandths.
 fn amount(of: &Value, list: &str, name: &str) -> Option<i64> {
     thousandths(&At::root(of).field("resources").field(list).key(name))
 }

@@ -1,15 +1,15 @@
-//! Probes and lifecycle hooks: exactly one handler, and sane numbers.
+//! Validates probes and lifecycle hooks: exactly one handler, and timings within range.
 
 use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
 const SCHEMES: [&str; 2] = ["HTTP", "HTTPS"];
 
-/// The signals of Linux behind their `SIG`, but for the realtime ones.
+/// Linux signal names without the `SIG` prefix, excluding the real-time signals.
 const SIGNALS: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR \
     QUIT SEGV STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
 
-/// Checks the probes and hooks of a container that runs on its own.
+/// Validates the probes and hooks of a regular or sidecar container.
 pub(super) fn validate(container: &At<'_, '_>, errors: &mut Errors) {
     for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
         let probe = container.field(name);
@@ -38,11 +38,11 @@ pub(super) fn validate(container: &At<'_, '_>, errors: &mut Errors) {
     }
     let signal = lifecycle.field("stopSignal");
     if signal.exists() && !is_signal(signal.text()) {
-        errors.invalid(&signal, "must be a signal of Linux, such as SIGTERM");
+        errors.invalid(&signal, "must be a Linux signal name, such as SIGTERM");
     }
 }
 
-/// An init container that ends cannot be probed.
+/// Rejects probes and hooks on a non-sidecar init container.
 pub(super) fn forbid(container: &At<'_, '_>, errors: &mut Errors) {
     for name in [
         "lifecycle",
@@ -58,7 +58,7 @@ pub(super) fn forbid(container: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Whether that names a signal: `SIGUSR1`, `SIGRTMIN+3`.
+/// Whether `name` is a Linux signal name, such as `SIGUSR1` or `SIGRTMIN+3`.
 fn is_signal(name: &str) -> bool {
     let Some(name) = name.strip_prefix("SIG") else {
         return false;
@@ -133,7 +133,7 @@ fn http_get(get: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A number, or the name of one of the container's ports.
+/// Validates a port number or port name.
 fn port(at: &At<'_, '_>, errors: &mut Errors) {
     match at.int() {
         Some(number) if !(1..=65535).contains(&number) => {

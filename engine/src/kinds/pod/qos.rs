@@ -1,10 +1,9 @@
-//! A pod's quality-of-service class, which its resources decide: those of the whole pod if it names
-//! some, else those of its containers.
+//! Computes a pod's QoS class from its pod-level resources if it has any, otherwise from its containers' resources.
 
 use super::resources;
 use crate::admit::field::At;
 
-/// `Guaranteed`, `Burstable` or `BestEffort`.
+/// The QoS class: `Guaranteed`, `Burstable` or `BestEffort`.
 pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
     let (mut any, mut all) = (false, true);
     let mut count = |holder: &At<'_, '_>| {
@@ -13,7 +12,7 @@ pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
         for name in ["cpu", "memory"] {
             let (limit, request) = (amount(name, &limits), amount(name, &requests));
             any |= limit.is_some() || request.is_some();
-            // A missing request is the limit; admission has filled it in for pods.
+            // A missing request counts as equal to the limit. Admission fills it in for pods, but not for templates.
             all &= limit.is_some() && (request.is_none() || request == limit);
         }
     };
@@ -33,7 +32,7 @@ pub(super) fn class(spec: &At<'_, '_>) -> &'static str {
     }
 }
 
-/// The quantity of a resource in a list of them; zero counts as none.
+/// A resource's quantity in `requests` or `limits`. Zero counts as unset.
 fn amount(name: &str, list: &At<'_, '_>) -> Option<i64> {
     resources::parse(name, list.field(name).text())
         .ok()

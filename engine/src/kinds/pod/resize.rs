@@ -1,5 +1,4 @@
-//! The `resize` subresource: it changes what containers of a pod may use of cpu and memory, and nothing
-//! else.
+//! Validation for the `resize` subresource, which may only change the CPU and memory of a pod's containers.
 
 use serde_json::Value;
 
@@ -10,7 +9,7 @@ use crate::admit::map;
 const RESIZABLE: [&str; 2] = ["cpu", "memory"];
 const POLICIES: [&str; 2] = ["NotRequired", "RestartContainer"];
 
-/// Checks what a container says about changes of its resources.
+/// Validates a container's `resizePolicy`.
 pub(super) fn policies(spec: &At<'_, '_>, container: &At<'_, '_>, errors: &mut Errors) {
     let list = container.field("resizePolicy");
     let mut seen = Vec::new();
@@ -32,7 +31,7 @@ pub(super) fn policies(spec: &At<'_, '_>, container: &At<'_, '_>, errors: &mut E
     }
 }
 
-/// Checks a resized pod against what it was.
+/// Validates a resize by comparing the new pod with the old one.
 pub(crate) fn validate_resize(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("spec"), new.field("spec"));
     let class = qos::class(&was);
@@ -104,7 +103,7 @@ fn container(was: &At<'_, '_>, is: &At<'_, '_>, may_resize: bool, errors: &mut E
     }
 }
 
-/// A spec without the amounts that a resize may change.
+/// A copy of the spec without the quantities that a resize may change.
 fn without_resizable(spec: Option<&Value>) -> Value {
     let mut spec = spec.cloned().unwrap_or_default();
     let fields = map(&mut spec);

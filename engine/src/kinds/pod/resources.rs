@@ -1,4 +1,4 @@
-//! A container's requests and limits.
+//! Validates resource requests and limits.
 
 use serde_json::Value;
 use skiff_api::Requests;
@@ -44,7 +44,7 @@ pub(super) fn validate(resources: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks the resources of a whole pod. Quotas and the scheduler count them in place of its containers'.
+/// Validates pod-level resources. Quotas and the scheduler use them instead of the containers' resources.
 pub(super) fn validate_whole(spec: &At<'_, '_>, errors: &mut Errors) {
     let (whole, Some(pod)) = (spec.field("resources"), spec.value()) else {
         return;
@@ -83,12 +83,12 @@ pub(super) fn validate_whole(spec: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Whether a resource is handed out in whole pieces, of which no two pods have the same: devices.
+/// Whether this is an extended resource, such as a device: allocated in whole units and never shared between pods.
 fn is_whole(name: &str) -> bool {
     !STANDARD.contains(&name) && !name.starts_with("hugepages-")
 }
 
-/// Whether a quantity has no part below one: `2`, `1k` and `1000m` have none.
+/// Whether a quantity is a whole number, such as `2`, `1k` or `1000m`.
 fn is_integer(text: &str) -> bool {
     quantity::millicores(text).is_ok_and(|thousandths| thousandths % 1000 == 0)
 }
@@ -108,7 +108,7 @@ fn check_name(at: &At<'_, '_>, name: &str, errors: &mut Errors) {
     }
 }
 
-/// A quantity of a resource, which is not negative.
+/// Validates that a resource quantity is well-formed and not negative.
 pub(super) fn amount(name: &str, at: &At<'_, '_>, errors: &mut Errors) {
     match parse(name, at.text()) {
         Ok(amount) if amount < 0 => errors.invalid(at, "must be greater than or equal to 0"),
@@ -117,7 +117,7 @@ pub(super) fn amount(name: &str, at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// In thousandths of a core for CPU, in whole units for all else.
+/// Parses a quantity: CPU in millicores, everything else in whole units.
 pub(super) fn parse(name: &str, text: &str) -> Result<i64, InvalidQuantity> {
     if name == "cpu" {
         quantity::millicores(text)

@@ -1,4 +1,5 @@
-//! Where a pod may run: node selector, node affinity, tolerations; and the rules of label selectors.
+//! Validates a pod's scheduling constraints (node selector, node affinity, tolerations), and label selectors in
+//! general.
 
 use crate::admit::field::{At, Errors};
 use crate::admit::{metadata, names};

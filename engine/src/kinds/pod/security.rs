@@ -1,5 +1,4 @@
-//! What a pod and its containers may do: security contexts, kernel settings, and what is shared with
-//! the node.
+//! Validates security contexts, sysctls and the use of host namespaces.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +10,10 @@ const GROUP_POLICIES: [&str; 2] = ["Merge", "Strict"];
 const VOLUME_POLICIES: [&str; 2] = ["Always", "OnRootMismatch"];
 const PROC_MOUNTS: [&str; 2] = ["Default", "Unmasked"];
 
-/// The longest name of a kernel setting.
+/// Maximum length of a sysctl name.
 const SYSCTL_MAX: usize = 253;
 
-/// Checks what a pod says for all of its containers.
+/// Validates the pod-level security context and host namespace settings.
 pub(super) fn pod(spec: &At<'_, '_>, errors: &mut Errors) {
     let context = spec.field("securityContext");
     both(&context, errors);
@@ -35,7 +34,7 @@ pub(super) fn pod(spec: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Checks what a container says for itself.
+/// Validates a container's security context.
 pub(super) fn container(spec: &At<'_, '_>, context: &At<'_, '_>, errors: &mut Errors) {
     both(context, errors);
     let escalation = context.field("allowPrivilegeEscalation");
@@ -55,7 +54,7 @@ fn has_own_users(spec: &At<'_, '_>) -> bool {
     users.exists() && !users.is_true()
 }
 
-/// What pods and containers can say alike.
+/// Validates the fields common to pod and container security contexts.
 fn both(context: &At<'_, '_>, errors: &mut Errors) {
     for name in ["runAsUser", "runAsGroup", "fsGroup"] {
         number(&context.field(name), errors);
@@ -67,7 +66,7 @@ fn both(context: &At<'_, '_>, errors: &mut Errors) {
     profile(&context.field("appArmorProfile"), "AppArmor", errors);
 }
 
-/// The number of a user or group.
+/// Validates a user or group ID.
 fn number(at: &At<'_, '_>, errors: &mut Errors) {
     let is_wrong = |id: i64| !(0..=i64::from(i32::MAX)).contains(&id);
     if at.int().is_some_and(is_wrong) {
@@ -113,7 +112,7 @@ fn sysctls(spec: &At<'_, '_>, sysctls: &At<'_, '_>, errors: &mut Errors) {
                 format!("must have at most {SYSCTL_MAX} characters and match regex {SYSCTL}");
             errors.invalid(&name, &detail);
         }
-        // The kernel's own spelling has slashes where others have dots.
+        // Sysctl names may use `/` or `.` as the separator.
         let spelled = name.text().replace('/', ".");
         for (beginning, host) in [
             ("net.", "hostNetwork"),
@@ -135,7 +134,7 @@ fn sysctls(spec: &At<'_, '_>, sysctls: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Kubernetes' own words for the form of a name.
+/// Kubernetes' regular expression for sysctl names, quoted in the error message.
 const SYSCTL: &str = r"^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\./])*([a-z0-9][-_a-z0-9]*)?[a-z0-9]$";
 
 fn is_sysctl(name: &str) -> bool {

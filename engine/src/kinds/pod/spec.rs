@@ -1,4 +1,4 @@
-//! The rules of a pod's spec, by itself or in a template.
+//! Validates the spec of a pod or a pod template.
 
 use crate::admit::field::{At, Errors};
 use crate::admit::{metadata, names};

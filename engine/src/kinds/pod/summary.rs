@@ -1,5 +1,5 @@
-//! The row of a pod. READY, STATUS and RESTARTS follow kubectl's printer case by case, because
-//! people and scripts read them: `CrashLoopBackOff`, `Init:0/2`, `Terminating`, `2 (3m ago)`.
+//! A pod's row in `kubectl get`. READY, STATUS and RESTARTS match kubectl's printer exactly, because users and scripts
+//! rely on them: `CrashLoopBackOff`, `Init:0/2`, `Terminating`, `2 (3m ago)`.
 
 use serde_json::Value;
 use skiff_api::Millis;
@@ -101,7 +101,8 @@ impl Summary {
         summary
     }
 
-    /// Whether an init container keeps the pod back, and the restarts of those that keep running.
+    /// Reads the init container statuses. Returns whether the pod is still initializing, and the restarts of its
+    /// sidecars.
     fn read_init_containers(&mut self, pod: &Value) -> (bool, Restarts) {
         let specs = items(pod, "/spec/initContainers");
         let mut of_sidecars = Restarts::default();
@@ -136,7 +137,7 @@ impl Summary {
         (false, of_sidecars)
     }
 
-    /// The first container that has something to say gives the reason.
+    /// Reads the container statuses. The first waiting or terminated container determines the reason.
     fn read_containers(&mut self, pod: &Value) {
         let mut running = false;
         for container in items(pod, "/status/containerStatuses").iter().rev() {
@@ -159,7 +160,7 @@ impl Summary {
     }
 }
 
-/// How a container ended: its reason, or what there is instead.
+/// Why a container terminated: its reason, or else its signal or exit code.
 fn end(terminated: &Value) -> String {
     match (text(terminated, "/reason"), int(terminated, "/signal")) {
         ("", 0) => format!("ExitCode:{}", int(terminated, "/exitCode")),

@@ -1,11 +1,11 @@
-//! How long a pod stays on a node that is not ready or not heard of: Kubernetes' admission plugin
-//! `DefaultTolerationSeconds`.
+//! Default tolerations that set how long a pod stays on a not-ready or unreachable node. Equivalent to Kubernetes'
+//! `DefaultTolerationSeconds` admission plugin.
 
 use serde_json::{Map, Value, json};
 use skiff_api::{NOT_READY, PATIENCE, Toleration, UNREACHABLE};
 
-/// Adds to a pod's spec what it tolerates of its node, for each of the two taints of which it says
-/// nothing. Doing it twice changes nothing more.
+/// Adds a default toleration for each of the not-ready and unreachable taints that the pod does not mention.
+/// Idempotent.
 pub(super) fn complete(spec: &mut Map<String, Value>) {
     let list = spec.get("tolerations").and_then(Value::as_array);
     let said: Vec<Toleration> = list.into_iter().flatten().map(Toleration::read).collect();

@@ -1,4 +1,4 @@
-//! Checks where a pod wants to be among other pods: affinity, anti-affinity and topology spread.
+//! Validates pod affinity, pod anti-affinity and topology spread constraints.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::scheduling::{selector_problems, weight};
 use crate::admit::field::{At, Errors};
 use crate::admit::names;
 
-/// Terms in one list: the scheduler keeps a number for each term and node.
+/// Maximum number of terms in one list, because the scheduler keeps a counter per term and node.
 const TERMS_MAX: usize = 64;
 
 pub(super) fn validate(spec: &At<'_, '_>, errors: &mut Errors) {

@@ -1,5 +1,5 @@
-//! What may change in a pod: images, a shorter deadline, more tolerations, fewer gates; nothing else, because
-//! its containers are already made of the rest.
+//! Validates pod updates. They may change images, shorten the deadline, add tolerations and remove scheduling gates.
+//! The rest is immutable, because the containers were already created from it.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ pub(in crate::kinds) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, erro
     }
 }
 
-/// Pod Security judges these annotations when a pod is created, so they stay as they were.
+/// AppArmor annotations are immutable, because Pod Security checks them when the pod is created.
 fn app_armor(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let (was, is) = (old.field("annotations"), new.field("annotations"));
     for (key, profile) in was.entries() {
@@ -85,7 +85,7 @@ fn deadline(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// Gates open one by one, and never close again.
+/// Scheduling gates can be removed but not added.
 fn gates(was: &At<'_, '_>, is: &At<'_, '_>, errors: &mut Errors) {
     let names: BTreeSet<&str> = was.each().map(|gate| gate.field("name").text()).collect();
     let added = is
@@ -149,7 +149,8 @@ pub(super) fn differing_fields(before: &Value, after: &Value) -> Vec<String> {
     names.iter().map(|name| format!("spec.{name}")).collect()
 }
 
-/// A node and the leader must agree on whether a pod is fenced, so no path may change that.
+/// The fencing annotation is immutable, also via subresources, because the node and the leader must agree on whether a
+/// pod is fenced.
 pub(super) fn keep_fence(old: &Object, new: &At<'_, '_>, errors: &mut Errors) {
     let meta = new.field("metadata");
     let annotations = meta.field("annotations");

@@ -1,4 +1,4 @@
-//! Volumes: a name and exactly one source, and what the sources need.
+//! Validates pod volumes: a unique name, exactly one source, and that source's required fields.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ const HOST_PATH_TYPES: [&str; 8] = [
     "Socket",
 ];
 
-/// Every source that a volume can have, whether Skiff can mount it or not.
+/// All Kubernetes volume sources, including those that Skiff cannot mount.
 #[rustfmt::skip]
 pub(super) const SOURCES: [&str; 30] = [
     "awsElasticBlockStore", "azureDisk", "azureFile", "cephfs", "cinder", "configMap", "csi",
@@ -98,7 +98,7 @@ fn source(kind: &str, at: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A source that shows the keys of another object as files.
+/// Validates a `configMap` or `secret` source. `reference` is the field that names the object.
 fn keyed(at: &At<'_, '_>, reference: &str, errors: &mut Errors) {
     let name = at.field(reference);
     if name.text().is_empty() {
@@ -118,7 +118,7 @@ fn keyed(at: &At<'_, '_>, reference: &str, errors: &mut Errors) {
     }
 }
 
-/// A source that shows fields of the pod as files.
+/// Validates a `downwardAPI` source.
 fn fields(at: &At<'_, '_>, errors: &mut Errors) {
     mode(&at.field("defaultMode"), errors);
     for item in at.field("items").each() {
@@ -145,7 +145,7 @@ fn path(at: &At<'_, '_>, errors: &mut Errors) {
     no_backsteps(at, errors);
 }
 
-/// A path that never steps up: it must stay below where it begins.
+/// Rejects `..` segments, so that the path cannot escape its base directory.
 pub(super) fn no_backsteps(at: &At<'_, '_>, errors: &mut Errors) {
     if at.text().split('/').any(|part| part == "..") {
         errors.invalid(at, "must not contain '..'");

@@ -1,4 +1,4 @@
-//! What a pod asks for and this version does not do, and what today has another name.
+//! Warnings about pod fields that this version ignores, and about deprecated node labels.
 
 use serde_json::json;
 use skiff_api::{OLD_LABELS, unmet};
@@ -7,13 +7,13 @@ use super::doubles;
 use crate::admit::field::At;
 use crate::kinds::warnings::{IGNORED_HERE, Warnings};
 
-/// What the names of old annotations begin with that choose a container's AppArmor profile.
+/// Prefix of the legacy annotations that select a container's AppArmor profile.
 pub(super) const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// A row of [`OLD_LABELS`].
 type OldLabel = (&'static str, &'static str, &'static str);
 
-/// Warns of a pod, or of the template of pods.
+/// Collects the warnings for a pod or a pod template.
 pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
     let meta = pod.field("metadata");
     let annotations = meta.field("annotations");
@@ -31,7 +31,7 @@ pub(in crate::kinds) fn warn(pod: &At<'_, '_>, found: &mut Warnings) {
     doubles::find(&spec, found);
 }
 
-/// Names the labels of nodes that are called otherwise today, in Kubernetes' words.
+/// Warns about deprecated node labels, in Kubernetes' wording.
 fn old_labels(spec: &At<'_, '_>, found: &mut Warnings) {
     let selector = spec.field("nodeSelector");
     for (old, new, since) in selector.entries().filter_map(|(label, _)| today(label)) {

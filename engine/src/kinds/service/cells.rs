@@ -1,4 +1,4 @@
-//! What `kubectl get` prints of a service.
+//! The `kubectl get` cells of a Service.
 
 use serde_json::Value;
 use skiff_api::json::{entries, int, items, text};
@@ -10,7 +10,7 @@ pub(super) fn address(service: &Value) -> &str {
     or_none(text(service, "/spec/clusterIP"))
 }
 
-/// `80/TCP`, `80:30080/TCP`.
+/// The `Port(s)` cell: `80/TCP`, or `80:30080/TCP` with a node port.
 pub(super) fn ports(service: &Value) -> String {
     let port = |port: &Value| {
         let inner = int(port, "/port");
@@ -30,7 +30,7 @@ pub(super) fn selector(service: &Value) -> String {
     or_none(&pairs.collect::<Vec<_>>().join(",")).to_owned()
 }
 
-/// Where a service is reached from outside.
+/// The `External-IP` cell.
 pub(super) fn external(service: &Value) -> String {
     let own = items(service, "/spec/externalIPs").iter();
     let own: Vec<&str> = own.filter_map(Value::as_str).collect();

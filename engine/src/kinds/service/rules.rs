@@ -1,4 +1,4 @@
-//! What a service must be, in Kubernetes' words.
+//! Validates Services, in Kubernetes' wording.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,12 +18,12 @@ const POLICIES: [&str; 2] = ["Cluster", "Local"];
 const FAMILIES: [&str; 2] = ["IPv4", "IPv6"];
 const FAMILY_POLICIES: [&str; 3] = ["PreferDualStack", "RequireDualStack", "SingleStack"];
 
-/// The longest that a client may be bound to its endpoint: Kubernetes' one day.
+/// Maximum session affinity timeout: one day, as in Kubernetes.
 const AFFINITY_MAX_SECONDS: i64 = 86_400;
 
 const ONLY_BALANCED: &str = "may only be used when `type` is 'LoadBalancer'";
 
-/// Fields of a service's spec that nothing acts on.
+/// Spec fields that are accepted but have no effect.
 const IGNORED: [&str; 5] = [
     "healthCheckNodePort",
     "loadBalancerClass",
@@ -32,7 +32,7 @@ const IGNORED: [&str; 5] = [
     "trafficDistribution",
 ];
 
-/// Checks a service by itself.
+/// Validates a Service's spec.
 pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     let spec = object.field("spec");
     let of = object.value().and_then(Type::of);
@@ -69,7 +69,7 @@ pub(super) fn validate(object: &At<'_, '_>, errors: &mut Errors) {
     policies(&spec, of, errors);
 }
 
-/// Whether a service has names instead of an address.
+/// Whether the Service is headless (`clusterIP: None`).
 pub(super) fn is_headless(spec: &At<'_, '_>) -> bool {
     spec.field("clusterIP").text() == "None"
 }
@@ -94,7 +94,7 @@ fn external_name(spec: &At<'_, '_>, errors: &mut Errors) {
     }
 }
 
-/// A port as Kubernetes shows one that was there before.
+/// A port in the form that Kubernetes prints in a "Duplicate value" error.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Shown<'a> {
@@ -224,7 +224,7 @@ fn cluster_ips(spec: &At<'_, '_>, headless: bool, errors: &mut Errors) {
     }
 }
 
-/// One family is served, so what needs the other is refused, as by any cluster with one.
+/// The cluster is IPv4-only, so IPv6 and `RequireDualStack` are rejected, as in any single-stack cluster.
 fn families(spec: &At<'_, '_>, errors: &mut Errors) {
     let (families, policy) = (spec.field("ipFamilies"), spec.field("ipFamilyPolicy"));
     let mut seen = BTreeSet::new();
@@ -306,7 +306,7 @@ fn policies(spec: &At<'_, '_>, of: Option<Type>, errors: &mut Errors) {
     }
 }
 
-/// Checks a service's status.
+/// Validates a Service's status.
 pub(super) fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
     let (spec, status) = (object.field("spec"), object.field("status"));
     let balancer = status.field("loadBalancer");
@@ -319,7 +319,7 @@ pub(super) fn validate_status(object: &At<'_, '_>, errors: &mut Errors) {
     balancer::validate(object, errors);
 }
 
-/// Warns of what nothing acts on.
+/// Warns about settings that have no effect.
 pub(super) fn warn(service: &At<'_, '_>, found: &mut Warnings) {
     let spec = service.field("spec");
     let of = spec.field("type");
@@ -327,12 +327,12 @@ pub(super) fn warn(service: &At<'_, '_>, found: &mut Warnings) {
     if of.text() == "LoadBalancer" && ports.exists() && !ports.is_true() {
         found.add(
             &ports,
-            "there is no load balancer here, without node ports nobody outside reaches the service",
+            "Skiff provides no load balancer, so without node ports the service is unreachable from outside the cluster",
         );
     } else if of.text() == "LoadBalancer" {
         found.add(
             &of,
-            "there is no load balancer here, the service is reached at the ports of the nodes",
+            "Skiff provides no load balancer; the service is reachable at its node ports",
         );
     }
     found.ignored(&spec, &IGNORED);

@@ -1,5 +1,4 @@
-//! What an update of a service keeps and what it may not change: a service's address is known to
-//! those who use it, so it stays as long as the service has one.
+//! Rules for Service updates. Clients rely on the cluster IP, so it cannot change for as long as the Service has one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +12,8 @@ use crate::kinds::port::each;
 
 type Fields = Map<String, Value>;
 
-/// Gives an updated service what was given to it before and the update does not say, and takes
-/// away what belongs to a type that it has no more.
+/// Carries over the allocated IPs and node ports that an update omits, and drops fields that only applied to the
+/// previous type.
 pub(super) fn keep(before: &Value, value: &mut Value) {
     let (Some(was), Some(is)) = (Type::of(before), Type::of(value)) else {
         return;
@@ -80,7 +79,7 @@ fn keep_addresses(old: &Fields, new: &mut Fields) {
             }
         }
     } else if was != is && same_list {
-        // Whoever changed only the older field meant both; the new one is made of it.
+        // The client changed only `clusterIP`. Remove the stale list; defaulting rebuilds it.
         new.remove("clusterIPs");
     } else if was == is && !new.contains_key("clusterIPs") {
         new.extend(
@@ -90,7 +89,7 @@ fn keep_addresses(old: &Fields, new: &mut Fields) {
     }
 }
 
-/// A port keeps its number at the nodes as long as it keeps its name.
+/// A port without a `nodePort` keeps the one that the old port of the same name had.
 fn keep_node_ports(old: &Fields, new: &mut Fields) {
     fn name(port: &Fields) -> String {
         port.get("name")
@@ -113,7 +112,7 @@ fn keep_node_ports(old: &Fields, new: &mut Fields) {
     }
 }
 
-/// Nobody asked for the numbers that a service brings along from its former type.
+/// Drops the node ports if they are merely left over from the previous type, that is, unchanged.
 fn drop_node_ports(old: &Fields, new: &mut Fields) {
     let numbers = |spec: &mut Fields| -> Vec<Option<Value>> {
         let ports = each(spec, "ports");
@@ -126,7 +125,7 @@ fn drop_node_ports(old: &Fields, new: &mut Fields) {
     }
 }
 
-/// Drops fields that are as they were: nobody asked for them, they were only not taken away.
+/// Drops those of the named fields that the update left unchanged, since they are leftovers from the previous type.
 fn drop_same(old: &Fields, new: &mut Fields, names: &[&str]) {
     for name in names {
         if old.get(*name) == new.get(*name) {
@@ -135,7 +134,7 @@ fn drop_same(old: &Fields, new: &mut Fields, names: &[&str]) {
     }
 }
 
-/// Checks what may not change.
+/// Rejects changes to immutable fields.
 pub(super) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let of = |at: &At<'_, '_>| at.value().and_then(Type::of);
     let (was, is) = (of(old), of(new));
@@ -155,7 +154,7 @@ pub(super) fn validate_update(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut E
     }
 }
 
-/// No item of a list that was set may be another one now.
+/// Rejects changes to the existing items of a list.
 fn unchanged(old: &At<'_, '_>, new: &At<'_, '_>, errors: &mut Errors) {
     let all = new.value().unwrap_or(&Value::Null);
     let pairs = old.each().zip(new.each());

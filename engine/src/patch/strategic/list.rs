@@ -1,7 +1,7 @@
-//! Lists in a strategic merge patch: which items meet, and in what order the result stands.
+//! Lists in a strategic merge patch: matches items and orders the result.
 //!
-//! The order: items that the patch names stand as the patch orders them, the others as they
-//! stood; a server-only item goes before the first patch item that it stood before.
+//! Items in the patch follow the patch's order, and the others keep their original order. A server-only item is placed
+//! before the first patch item that it originally preceded.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,17 +12,17 @@ use skiff_api::schema::{Merge, Type};
 use super::{Directive, PATCH, Rule, clean, expected, merge_map};
 use crate::patch::PatchError;
 
-/// How two items are recognised as the same.
+/// How list items are matched.
 #[derive(Clone, Copy)]
 enum Identity<'k> {
-    /// By the value of a field.
+    /// By the value of this merge key.
     Key(&'k str),
-    /// By themselves.
+    /// By the item's own value.
     Itself,
 }
 
 impl<'k> Identity<'k> {
-    /// By what the items of lists with such a rule are recognised.
+    /// The matching method for a list with this merge rule.
     fn by(rule: Rule<'k>) -> Self {
         match rule.merge {
             Merge::ByKey(key) => Self::Key(key),
@@ -39,7 +39,7 @@ impl<'k> Identity<'k> {
     }
 }
 
-/// What an item is recognised by; ordered, so that long lists are searched fast.
+/// The value by which an item is matched. Ordered, so that long lists can be indexed in a `BTreeMap`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Mark<'a> {
     Text(Cow<'a, str>),
@@ -66,7 +66,7 @@ impl<'a> Mark<'a> {
     }
 }
 
-/// Where each item of a list stands; of equal ones, the first.
+/// Maps each item of a list to its index. For duplicates, the first index is kept.
 struct Places<'a> {
     identity: Identity<'a>,
     at: BTreeMap<Mark<'a>, usize>,
@@ -88,13 +88,13 @@ impl<'a> Places<'a> {
     }
 }
 
-/// Takes every item of `doomed` out of a list of plain values.
+/// Removes every item of `doomed` from a list of scalars.
 pub(super) fn subtract(list: &mut Vec<Value>, doomed: &[Value]) {
     let doomed = Places::of(doomed, Identity::Itself);
     list.retain(|item| doomed.find(item).is_none());
 }
 
-/// Merges a list of the patch into the list of the object.
+/// Merges a list from the patch into the object's list.
 pub(super) fn merge(
     original: Vec<Value>,
     patch: Vec<Value>,
@@ -114,7 +114,7 @@ pub(super) fn merge(
     }
 }
 
-/// The same, with the order given by a `$setElementOrder` directive.
+/// Like [`merge`], but orders the result by a `$setElementOrder` directive.
 pub(super) fn merge_in_order(
     original: Option<Vec<Value>>,
     patch: Option<Vec<Value>>,
@@ -156,7 +156,8 @@ fn union(mut merged: Vec<Value>, patch: &[Value]) -> Result<Vec<Value>, PatchErr
 
 type Merged = (Vec<Value>, Vec<Value>, Vec<Value>);
 
-/// Merges lists of maps; returns the result, the original and the patch without directives.
+/// Merges lists of maps by `key`. Returns the merged list, and the original and the patch after their directives were
+/// processed.
 fn merge_by(
     key: &str,
     original: Vec<Value>,
@@ -195,7 +196,7 @@ fn merge_by(
     Ok((merged, original, patch))
 }
 
-/// Does what items with `$patch` ask for; what remains of the patch are plain items.
+/// Processes the items with a `$patch` directive. Returns the updated original and the patch's remaining items.
 fn obey_directives(
     key: &str,
     mut original: Vec<Value>,
@@ -219,7 +220,7 @@ fn obey_directives(
         }
     }
     if is_new {
-        // Nothing is merged, not even items with the same key.
+        // `$patch: replace` discards the original, including items with matching keys.
         return Ok((clean_items(plain)?, Vec::new()));
     }
     let doomed = Places::of(&doomed, Identity::Key(key));
@@ -233,7 +234,7 @@ fn no_merge_key(item: &Value, key: &str) -> PatchError {
     ))
 }
 
-/// Orders a merged list: see the head of this file.
+/// Orders a merged list as described in the module documentation.
 fn arrange(
     merged: Vec<Value>,
     order: &[Value],
@@ -264,7 +265,7 @@ fn arrange(
     out
 }
 
-/// The patch's items must stand in the order that the directive gives.
+/// Checks that the patch's items appear in the order given by `$setElementOrder`.
 fn check_order(patch: &[Value], order: &[Value], identity: Identity<'_>) -> Result<(), PatchError> {
     if order.is_empty() {
         return Ok(());

@@ -84,20 +84,20 @@ fn a_good_canary_gets_more_and_more_until_it_gets_everything() {
             0,
             "50",
             "progressing: web-2 since 2026-11-23T01:46:40Z",
-            "CanaryStarted: web-2 gets 50 % of the requests; a step takes 1m and 50 requests at least",
+            "CanaryStarted: web-2 receives 50 % of the requests; each step needs at least 1m and 50 requests",
         ),
         (
             50,
             "100",
             "progressing: web-2 since 2026-11-23T01:46:40Z",
-            "CanaryAdvanced: web-2 gets 100 % of the requests: 0.0 % of its 100 requests failed (p99 \
+            "CanaryAdvanced: web-2 receives 100 % of the requests: 0.0 % of its 100 requests failed (p99 \
              5 ms), 0.1 % of the stable version's 900 (p99 5 ms)",
         ),
         (
             100,
             "100",
             "promoted: web-2 at 2026-11-23T01:46:40Z",
-            "CanaryPromoted: web-2 gets all requests and is judged no more: 0.0 % of its 100 requests \
+            "CanaryPromoted: web-2 receives all requests; the analysis is complete: 0.0 % of its 100 requests \
              failed (p99 5 ms), 0.1 % of the stable version's 900 (p99 5 ms)",
         ),
     ];
@@ -123,7 +123,7 @@ fn a_bad_canary_gets_nothing_until_it_is_another_or_its_verdict_is_removed() {
         strings([
             "0",
             &format!("rolled back: web-2 at 2026-11-23T01:46:40Z: {why}"),
-            &format!("CanaryRolledBack: web-2 gets no requests any more: {why}"),
+            &format!("CanaryRolledBack: web-2 no longer receives requests: {why}"),
         ])
     );
     assert_eq!(steer(&mut world, &key, &memory(0, 600, 0)), None);
@@ -201,12 +201,12 @@ fn what_it_waits_for_is_said_once() {
     for (canary, expected) in [
         (
             counts(0, 3),
-            "web-2 stays at 10 %: it has got fewer than 50 requests",
+            "web-2 stays at 10 %: it has received fewer than 50 requests",
         ),
         (
             counts(2, 100),
-            "web-2 stays at 10 %: 2.0 % of its 100 requests failed, 0.1 % of the stable version's 900, \
-             which may be chance",
+            "web-2 stays at 10 %: 2.0 % of its 100 requests failed, 0.1 % of the stable version's 900; \
+             not yet statistically significant",
         ),
     ] {
         memory.canary = canary;

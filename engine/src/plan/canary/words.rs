@@ -1,4 +1,4 @@
-//! What Events say of a canary.
+//! The messages of canary Events.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::canary::{Pending, compared};
 
 pub(super) fn started(auto: &Auto, weight_percent: u8) -> String {
     format!(
-        "{} gets {weight_percent} % of the requests; a step takes {} and {} requests at least",
+        "{} receives {weight_percent} % of the requests; each step needs at least {} and {} requests",
         auto.step.service,
         time(auto.settings.interval),
         auto.settings.requests,
@@ -18,19 +18,19 @@ pub(super) fn started(auto: &Auto, weight_percent: u8) -> String {
 
 pub(super) fn advanced(service: &str, weight_percent: u8, memory: &Memory) -> String {
     let how = compared(&memory.canary, &memory.stable);
-    format!("{service} gets {weight_percent} % of the requests: {how}")
+    format!("{service} receives {weight_percent} % of the requests: {how}")
 }
 
 pub(super) fn promoted(service: &str, memory: &Memory) -> String {
     let how = compared(&memory.canary, &memory.stable);
-    format!("{service} gets all requests and is judged no more: {how}")
+    format!("{service} receives all requests; the analysis is complete: {how}")
 }
 
 pub(super) fn waits(auto: &Auto, pending: Pending) -> String {
     let (service, weight) = (&auto.step.service, auto.step.weight_percent);
     match pending {
         Pending::FewRequests => format!(
-            "{service} stays at {weight} %: it has got fewer than {} requests",
+            "{service} stays at {weight} %: it has received fewer than {} requests",
             auto.settings.requests
         ),
         Pending::Unclear(_) | Pending::Young | Pending::Paused => {

@@ -1,4 +1,4 @@
-//! Why a rollout stands still: the first pod of the new set that cannot become available.
+//! Explains why a rollout is stuck, by finding the first pod of the new ReplicaSet that cannot become available.
 
 use serde_json::Value;
 use skiff_api::{Object, Phase};
@@ -6,19 +6,20 @@ use skiff_api::{Object, Phase};
 use crate::plan::condition::{self, REPLICA_FAILURE};
 use crate::state::State;
 
-/// How much is forgiven to a pod that is not ready.
+/// Which unready pods count as blocking the rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Patience {
-    /// Pods that are starting are no cause.
+    /// Before the progress deadline: pods that are merely starting do not count.
     WhileProgressing,
-    /// The deadline has passed: whatever is not ready is a cause.
+    /// After the progress deadline: every unready pod counts.
     Lost,
 }
 
-/// What every starting pod goes through.
+/// Waiting reasons that are a normal part of pod startup.
 const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
-/// `pod web-x2k4f: container app: ImagePullBackOff: Back-off pulling image "nope"`.
+/// The first cause that blocks the ReplicaSet, such as `pod web-x2k4f: container app: ImagePullBackOff: Back-off
+/// pulling image "nope"`.
 pub(super) fn first(state: &State, set: &Object, patience: Patience) -> Option<String> {
     let value = set.to_value();
     if let Some(refused) = condition::find(&value["status"], REPLICA_FAILURE) {
@@ -54,7 +55,7 @@ fn cause(pod: &Value, patience: Patience) -> Option<String> {
         .or_else(|| unready(status, patience))
 }
 
-/// What is wrong with a container beyond not being ready yet.
+/// Describes a container's failure; `None` if it is running or starting normally.
 fn failure(container: &Value) -> Option<String> {
     let (now, last) = (&container["state"], &container["lastState"]["terminated"]);
     let waiting = &now["waiting"];
@@ -68,7 +69,7 @@ fn failure(container: &Value) -> Option<String> {
     exit(&now["terminated"])
 }
 
-/// How a container ended, if it ended badly.
+/// Describes a container's exit, if the exit code is not zero.
 fn exit(terminated: &Value) -> Option<String> {
     let code = terminated["exitCode"].as_i64().filter(|code| *code != 0)?;
     let words = said(terminated);
@@ -80,7 +81,7 @@ fn exit(terminated: &Value) -> Option<String> {
     Some(format!("exit code {code}{words}"))
 }
 
-/// Reason and message, whichever there are.
+/// Joins the `reason` and `message` fields, skipping empty ones.
 fn said(of: &Value) -> String {
     let texts = [&of["reason"], &of["message"]].map(|text| text.as_str().unwrap_or("").trim());
     texts
@@ -90,7 +91,7 @@ fn said(of: &Value) -> String {
         .join(": ")
 }
 
-/// The pod's own words for not being ready, once patience is lost.
+/// The reason and message of the pod's `Ready` condition, reported only after the progress deadline.
 fn unready(status: &Value, patience: Patience) -> Option<String> {
     if patience == Patience::WhileProgressing {
         return None;

@@ -1,22 +1,22 @@
-//! How far a rolling update may stray from the wanted count: `maxSurge` and `maxUnavailable`.
+//! How far a rolling update may deviate from the desired replica count: `maxSurge` and `maxUnavailable`.
 
 use serde_json::Value;
 
 use crate::share::{Round, scaled};
 
-/// A Deployment's wanted count and what may be missing from it or on top of it meanwhile.
+/// A Deployment's desired replica count, and the deviation allowed during a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounds {
     /// `spec.replicas`.
     pub(super) replicas: i64,
-    /// Pods allowed above `replicas`.
+    /// The number of pods allowed above `replicas`.
     pub(super) surge: i64,
-    /// Pods that may be missing from `replicas`.
+    /// The number of pods that may be unavailable.
     pub(super) unavailable: i64,
 }
 
 impl Bounds {
-    /// Reads a Deployment's spec. Outside of a rolling update nothing may be added or missing.
+    /// Reads a Deployment's spec. The `Recreate` strategy allows no surge and no unavailable pods.
     pub(super) fn read(spec: &Value) -> Self {
         let replicas = spec["replicas"].as_i64().unwrap_or(1);
         let rolling = &spec["strategy"]["rollingUpdate"];
@@ -29,7 +29,7 @@ impl Bounds {
         }
         let surge = scaled(&rolling["maxSurge"], replicas, Round::Up);
         let mut unavailable = scaled(&rolling["maxUnavailable"], replicas, Round::Down);
-        // Both zero would stand still: Kubernetes lets one pod be missing then.
+        // If both were zero the rollout could not progress, so allow one unavailable pod, as Kubernetes does.
         if surge == 0 && unavailable == 0 {
             unavailable = 1;
         }
@@ -40,12 +40,12 @@ impl Bounds {
         }
     }
 
-    /// The most pods there may be.
+    /// The maximum total number of pods.
     pub(super) const fn most(&self) -> i64 {
         self.replicas.saturating_add(self.surge)
     }
 
-    /// The fewest pods that must be available.
+    /// The minimum number of available pods.
     pub(super) const fn fewest(&self) -> i64 {
         self.replicas.saturating_sub(self.unavailable)
     }

@@ -1,4 +1,5 @@
-//! The conditions `ReplicaFailure` and `ReplacementWaiting` of a Deployment: why its sets make no pods.
+//! Sets a Deployment's `ReplicaFailure` and `ReplacementWaiting` conditions, which explain why its ReplicaSets are not
+//! creating pods.
 
 use super::rollout::Rollout;
 use crate::plan::condition::{self, Condition, REPLICA_FAILURE};
@@ -17,7 +18,7 @@ pub(super) fn report(rollout: &mut Rollout<'_>, now: Millis) {
     }
 }
 
-/// Copies a condition from the sets' status, or takes it away.
+/// Copies a condition from the ReplicaSets to the Deployment, or removes it if no ReplicaSet has it.
 fn copy(rollout: &mut Rollout<'_>, kind: &str, now: Millis) {
     let sets = rollout.new.iter().chain(&rollout.old);
     let mut failures = sets.filter_map(|set| condition::find(&set.draft.value["status"], kind));

@@ -1,21 +1,21 @@
-//! Revisions: which set was rolled out when, what it inherits from its Deployment, and which old
-//! sets have been kept for long enough.
+//! A Deployment's revision history: numbers its ReplicaSets, copies its annotations to the new ReplicaSet, and selects
+//! old ReplicaSets for deletion.
 
 use serde_json::Value;
 use skiff_api::Key;
 
 use super::rollout::{Rollout, Set, annotations};
 
-/// The number of a rollout; of a set the latest one that it had.
+/// The annotation with the revision number. On a ReplicaSet it is the latest revision that used it.
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
-/// Earlier numbers of a set that was rolled back to.
+/// The annotation with the earlier revision numbers of a ReplicaSet that was rolled back to.
 const EARLIER: &str = "deployment.kubernetes.io/revision-history";
-/// The Deployment's `replicas` when a set was last sized.
+/// The annotation with the Deployment's `replicas` at the time the ReplicaSet was last scaled.
 pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
-/// The Deployment's most pods when a set was last sized.
+/// The annotation with the Deployment's `replicas` plus `maxSurge` at the time the ReplicaSet was last scaled.
 pub(super) const MOST: &str = "deployment.kubernetes.io/max-replicas";
 
-/// What a set does not inherit of its Deployment's annotations.
+/// The Deployment annotations that are not copied to its ReplicaSets.
 const OWN: [&str; 8] = [
     super::rollback::GOOD,
     super::rollback::RESTORED,
@@ -27,10 +27,10 @@ const OWN: [&str; 8] = [
     MOST,
 ];
 
-/// Kubernetes' default of `revisionHistoryLimit`.
+/// Kubernetes' default for `revisionHistoryLimit`.
 const LIMIT_DEFAULT: u64 = 10;
 
-/// A number in an annotation.
+/// Parses an annotation as an integer.
 pub(super) fn number(object: &Value, name: &str) -> Option<i64> {
     object["metadata"]["annotations"][name]
         .as_str()?
@@ -42,7 +42,7 @@ pub(super) fn revision(set: &Set) -> i64 {
     number(&set.draft.value, REVISION).unwrap_or(0)
 }
 
-/// Gives the new set the latest revision, and what else it takes from its Deployment.
+/// Gives the new ReplicaSet the latest revision number, and the Deployment's annotations and `minReadySeconds`.
 pub(super) fn sync(rollout: &mut Rollout<'_>) {
     let latest = rollout.old.iter().map(revision).max().unwrap_or(0) + 1;
     let Some(set) = &mut rollout.new else {
@@ -76,7 +76,7 @@ pub(super) fn sync(rollout: &mut Rollout<'_>) {
     rollout.draft.annotate(REVISION, Some(&current));
 }
 
-/// The old sets beyond `revisionHistoryLimit`, once nothing is under way any more.
+/// The empty old ReplicaSets beyond `revisionHistoryLimit`. Returns none while a rollout is in progress.
 pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
     let settled = rollout.deployment.meta().deletion.is_none()
         && (rollout.is_paused() || super::progress::is_complete(rollout));
@@ -104,7 +104,7 @@ pub(super) fn surplus(rollout: &Rollout<'_>) -> Vec<Key> {
         .collect()
 }
 
-/// Whether a set has no pod and its controller agrees.
+/// Whether a ReplicaSet is scaled to zero and its up-to-date status reports no pods.
 fn is_empty(set: &Set) -> bool {
     let generation = set.object.as_ref().map_or(0, |set| set.meta().generation);
     set.size.replicas == 0

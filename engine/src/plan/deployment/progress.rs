@@ -1,6 +1,6 @@
-//! A Deployment's status: its counts, and the conditions Available and Progressing.
+//! Computes a Deployment's status: the replica counts and the `Available` and `Progressing` conditions.
 //!
-//! When a rollout cannot go on, the Progressing condition names the first pod that blocks it.
+//! If a rollout is stuck, the `Progressing` message names the first pod that blocks it.
 
 use std::time::Duration;
 
@@ -24,18 +24,18 @@ const TIMED_OUT: &str = "ProgressDeadlineExceeded";
 const PAUSED: &str = "DeploymentPaused";
 const RESUMED: &str = "DeploymentResumed";
 
-/// Kubernetes' default of `progressDeadlineSeconds`; its largest number means "never".
+/// Kubernetes' default for `progressDeadlineSeconds`. The value `NEVER` disables the deadline.
 const DEADLINE_DEFAULT: u64 = 600;
 const NEVER: u64 = i32::MAX as u64;
 
-/// Sets the condition that tells of a set made by this pass.
+/// Sets `Progressing` to report that this pass created a ReplicaSet.
 pub(super) fn note_new_set(deployment: &mut Value, set: &str, now: Millis) {
     if deadline(deployment).is_some() {
         progressing(deployment, "True", CREATED, &sentence(CREATED, set), now);
     }
 }
 
-/// Tells that the rollout is held, or goes on.
+/// Sets `Progressing` when the rollout has been paused or resumed.
 pub(super) fn note_pause(deployment: &mut Value, paused: bool, now: Millis) {
     let reason = condition::find(&deployment["status"], PROGRESSING)
         .map_or("", |found| found["reason"].as_str().unwrap_or(""));
@@ -100,7 +100,7 @@ pub(super) fn report(rollout: &mut Rollout<'_>, judging: bool, now: Millis, plan
     name_blocker(rollout);
 }
 
-/// Why the rollout has failed, if it has.
+/// The `Progressing` message, if the rollout has exceeded its deadline.
 pub(super) fn failure(deployment: &Value) -> Option<String> {
     let found = condition::find(&deployment["status"], PROGRESSING)?;
     let message = found["message"]
@@ -109,7 +109,7 @@ pub(super) fn failure(deployment: &Value) -> Option<String> {
     message.map(str::to_owned)
 }
 
-/// Whether every wanted pod is of the new set and available.
+/// Whether all desired pods are updated and available, and no old pods remain.
 pub(super) fn is_complete(rollout: &Rollout<'_>) -> bool {
     Counts::of(rollout).is_complete(rollout.bounds.replicas)
 }
@@ -160,7 +160,7 @@ impl Counts {
             || self.available > before.available
     }
 
-    /// Zero is written as nothing, as Kubernetes does.
+    /// Writes the counts to the status, omitting zeros as Kubernetes does.
     fn write(self, rollout: &mut Rollout<'_>) {
         let generation = rollout.deployment.meta().generation;
         let status = &mut rollout.draft.value["status"];
@@ -190,7 +190,7 @@ struct Judgement {
     now: Millis,
 }
 
-/// Decides whether the rollout is done, goes on, or has been standing still for too long.
+/// Updates `Progressing`: the rollout is complete, is making progress, or has exceeded its deadline.
 fn judge(rollout: &mut Rollout<'_>, judgement: &Judgement, plan: &mut Plan) {
     let Judgement {
         before,
@@ -243,7 +243,7 @@ fn judge(rollout: &mut Rollout<'_>, judgement: &Judgement, plan: &mut Plan) {
     }
 }
 
-/// When progress is overdue. Times are written in whole seconds: one is added for what they lost.
+/// When the progress deadline expires. Adds one second, because stored timestamps are truncated to whole seconds.
 fn late(since: Millis, deadline: Duration) -> Millis {
     since.after(deadline + Duration::from_secs(1))
 }
@@ -254,7 +254,7 @@ fn deadline(deployment: &Value) -> Option<Duration> {
     (seconds != NEVER).then(|| Duration::from_secs(seconds))
 }
 
-/// What a reason means for a set, in Kubernetes' words.
+/// Kubernetes' message for a `Progressing` reason.
 fn sentence(reason: &str, set: &str) -> String {
     match reason {
         CREATED => format!("Created new replica set {set:?}"),
@@ -266,7 +266,7 @@ fn sentence(reason: &str, set: &str) -> String {
     }
 }
 
-/// Sets Progressing and notes that something moved just now.
+/// Sets `Progressing` and updates its `lastUpdateTime`.
 fn progressing(deployment: &mut Value, status: &str, reason: &str, message: &str, now: Millis) {
     let condition = Condition {
         kind: PROGRESSING,
@@ -278,7 +278,7 @@ fn progressing(deployment: &mut Value, status: &str, reason: &str, message: &str
     stamp(deployment, PROGRESSING, now);
 }
 
-/// Sets a condition, unless status and reason say the same already.
+/// Sets a condition, unless its status and reason are unchanged.
 fn update(deployment: &mut Value, condition: &Condition<'_>, now: Millis) {
     let found = condition::find(&deployment["status"], condition.kind);
     if found
@@ -296,7 +296,7 @@ fn stamp(deployment: &mut Value, kind: &str, now: Millis) {
     }
 }
 
-/// Adds to the message of a rollout that is not done which pod holds it up, and why.
+/// If the rollout is incomplete, appends the blocking pod and the cause to the `Progressing` message.
 fn name_blocker(rollout: &mut Rollout<'_>) {
     let set: Option<&Set> = rollout.new.as_ref();
     let object: Option<&Object> = set.and_then(|set| set.object.as_ref());

@@ -1,5 +1,5 @@
-//! Takes a Deployment with the annotation [`AUTO_ROLLBACK`] back to its last good revision when its
-//! rollout has exceeded `progressDeadlineSeconds`.
+//! Automatic rollback: returns a Deployment with the [`AUTO_ROLLBACK`] annotation to its last good revision when its
+//! rollout exceeds `progressDeadlineSeconds`.
 
 use skiff_api::{Labels, json};
 
@@ -13,11 +13,12 @@ use crate::plan::Plan;
 use crate::plan::condition::{self, Condition};
 use crate::plan::workload::template::HASH_LABEL;
 
-/// The annotation of a ReplicaSet whose rollout was complete once.
+/// The annotation that marks a ReplicaSet whose rollout once completed.
 pub(super) const GOOD: &str = "skiff.io/rolled-out";
-/// The condition of a Deployment from its rollback until the next change of its spec.
+/// The condition that a Deployment has from a rollback until its spec changes again.
 const ROLLED_BACK: &str = "RolledBack";
-/// The annotation with what a rollback has made: the revision of a ReplicaSet, the generation of a Deployment.
+/// The annotation that identifies the result of a rollback: the new revision on a ReplicaSet, and the new generation on
+/// a Deployment.
 pub(super) const RESTORED: &str = "skiff.io/restored-as";
 
 pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mut Plan) {
@@ -28,7 +29,7 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
     }
     let Some(new) = &mut rollout.new else { return };
     let failed = history::revision(new);
-    // A revision that was rolled back to is not left again: two bad ones would take turns for ever.
+    // Never roll back from a revision that a rollback produced, or two bad revisions would alternate forever.
     if history::number(&new.draft.value, RESTORED) == Some(failed) {
         return;
     }
@@ -40,7 +41,7 @@ pub(super) fn decide(rollout: &mut Rollout<'_>, stamper: &mut Stamper, plan: &mu
         new.draft.annotate(GOOD, Some("true"));
     }
     let is_good = |set: &Set| !json::annotation(&set.draft.value, GOOD).is_empty();
-    // The template of an adopted ReplicaSet may be one that the Deployment cannot have.
+    // Skip adopted ReplicaSets whose template does not match the Deployment's selector.
     let selector = super::selector(deployment);
     let fits = |set: &Set| {
         let labels = Labels::from_json(set.draft.value.pointer("/spec/template/metadata/labels"));

@@ -1,4 +1,5 @@
-//! A Deployment with its sets: read from the state, decided upon, written back.
+//! The working state of one pass over a Deployment and its ReplicaSets: reads them, scales them and produces the
+//! writes.
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Millis, Object, Phase};
@@ -19,7 +20,7 @@ use crate::state::State;
 pub(super) struct Set {
     pub(super) size: Size,
     pub(super) draft: Draft,
-    /// The set as it is in the state; `None` for one that this pass makes.
+    /// The stored ReplicaSet; `None` if this pass creates it.
     pub(super) object: Option<Object>,
 }
 
@@ -45,7 +46,7 @@ impl Set {
         }
     }
 
-    /// Its pods, terminating ones included.
+    /// The ReplicaSet's pods, including terminating ones.
     pub(super) fn pods<'a>(&self, state: &'a State) -> Vec<&'a Object> {
         let owners = self.object.iter();
         owners
@@ -53,7 +54,7 @@ impl Set {
             .collect()
     }
 
-    /// How many of its pods may be writing the data, or be about to.
+    /// How many of the ReplicaSet's pods may be writing the `exclusive` data, or are about to.
     fn writers(&self, state: &State, exclusive: &Exclusive) -> i64 {
         let value = &self.draft.value;
         let mut shared = exclusive.shared_with(&value["spec"]["template"]);
@@ -62,33 +63,33 @@ impl Set {
         }
         let pods = self.pods(state).into_iter();
         let writers: i64 = pods.map(|pod| i64::from(exclusive.is_held_by(pod))).sum();
-        // Until its controller has seen the scale-down, it may be creating a pod.
+        // The ReplicaSet controller may still create a pod until it has observed the scale-down.
         let is_unseen = value["metadata"]["generation"] != value["status"]["observedGeneration"];
         writers.max(self.size.replicas).max(i64::from(is_unseen))
     }
 
-    /// A count of its status.
+    /// A count from the ReplicaSet's status.
     pub(super) fn count(&self, field: &str) -> i64 {
         self.draft.value["status"][field].as_i64().unwrap_or(0)
     }
 }
 
-/// A Deployment in the middle of a pass.
+/// The working state of one pass over a Deployment.
 pub(super) struct Rollout<'a> {
     pub(super) state: &'a State,
     pub(super) deployment: &'a Object,
     pub(super) draft: Draft,
     pub(super) bounds: Bounds,
-    /// What the pods of the current template must not share with those that they replace.
+    /// The data that pods of the current template must not share with the pods they replace.
     pub(super) exclusive: Exclusive,
-    /// The set of the current template, if it is there.
+    /// The ReplicaSet of the current template, if it exists.
     pub(super) new: Option<Set>,
-    /// The other sets, by age.
+    /// The other ReplicaSets, oldest first.
     pub(super) old: Vec<Set>,
 }
 
 impl<'a> Rollout<'a> {
-    /// Reads a Deployment and its sets; `None` if sets must be adopted or released first.
+    /// Reads a Deployment and its ReplicaSets; `None` if ReplicaSets must be adopted or released first.
     pub(super) fn read(state: &'a State, deployment: &'a Object, plan: &mut Plan) -> Option<Self> {
         let draft = Draft::of(deployment);
         let selector = selector(&draft.value)?;
@@ -119,14 +120,14 @@ impl<'a> Rollout<'a> {
         })
     }
 
-    /// Whether the user holds the rollout.
+    /// Whether `spec.paused` is set.
     pub(super) fn is_paused(&self) -> bool {
         self.draft.value["spec"]["paused"]
             .as_bool()
             .unwrap_or(false)
     }
 
-    /// Sizes the sets. `false` if the new set's name is taken: it needs another one.
+    /// Scales the ReplicaSets. Returns `false` if the new ReplicaSet's name is already taken.
     pub(super) fn decide(&mut self, stamper: &mut Stamper) -> bool {
         let paused = self.is_paused();
         let recreate = is_recreate(&self.draft.value["spec"]);
@@ -156,7 +157,7 @@ impl<'a> Rollout<'a> {
         true
     }
 
-    /// All old pods go before the first new one comes.
+    /// The `Recreate` strategy: all old pods must be gone before the first new pod is created.
     fn recreate(&mut self, stamper: &mut Stamper) -> bool {
         for set in &mut self.old {
             if set.size.replicas > 0 {
@@ -175,7 +176,7 @@ impl<'a> Rollout<'a> {
         true
     }
 
-    /// Makes the set of the current template, still without pods.
+    /// Creates the ReplicaSet of the current template with zero replicas. Returns `false` if its name is taken.
     fn make_new(&mut self, stamper: &mut Stamper) -> bool {
         let deployment = &self.draft.value;
         let spec = &deployment["spec"];
@@ -218,7 +219,7 @@ impl<'a> Rollout<'a> {
         true
     }
 
-    /// Another object has the name that the new set would get: count it, so as to draw another.
+    /// Increments `status.collisionCount`, so that the next pass derives a different name for the new ReplicaSet.
     pub(super) fn report_collision(mut self, now: Millis, plan: &mut Plan) {
         let count = &mut self.draft.value["status"]["collisionCount"];
         *count = count.as_i64().unwrap_or(0).saturating_add(1).into();
@@ -226,18 +227,18 @@ impl<'a> Rollout<'a> {
         plan.look_again(now);
     }
 
-    /// Writes the status; `deciding` is false for a Deployment on its way out.
+    /// Updates the status. `deciding` is false if the Deployment or its namespace is being deleted.
     pub(super) fn report(&mut self, deciding: bool, now: Millis, plan: &mut Plan) {
         progress::report(self, deciding && !self.is_paused(), now, plan);
     }
 
-    /// Writes what changed: the sets, the events that tell of it, the Deployment.
+    /// Adds the writes for the changed ReplicaSets, their scaling Events and the Deployment.
     pub(super) fn write(mut self, stamper: &mut Stamper, plan: &mut Plan) {
         let doomed = history::surplus(&self);
         for mut set in self.old.drain(..).chain(self.new.take()) {
             if let Some(object) = set.object.as_ref().filter(|set| doomed.contains(set.key())) {
                 plan.writes.push(crate::command::Write::remove(object));
-                // Its copies of configuration go with it.
+                // Requeue, so that the next pass deletes the ReplicaSet's copies of ConfigMaps and Secrets.
                 plan.look_again(stamper.at());
                 continue;
             }
@@ -264,7 +265,7 @@ impl<'a> Rollout<'a> {
     }
 }
 
-/// The sets' sizes, to be changed.
+/// Mutable references to the sizes of the new and old ReplicaSets.
 fn parts<'s>(
     new: &'s mut Option<Set>,
     old: &'s mut [Set],
@@ -273,7 +274,7 @@ fn parts<'s>(
     (new, old.iter_mut().map(|set| &mut set.size).collect())
 }
 
-/// Whether a set still has a pod that may be running, one on its way out included.
+/// Whether a ReplicaSet still has a pod that may be running, including a terminating one.
 fn still_runs(state: &State, set: &Set) -> bool {
     set.count("replicas") > 0
         || set.size.writers > 0
@@ -288,7 +289,7 @@ fn scaling(set: &str, (from, to): (i64, i64)) -> String {
     format!("Scaled {way} replica set {set} from {from} to {to}")
 }
 
-/// The annotations of an object, as a map that may be missing.
+/// An object's annotations; empty if it has none.
 pub(super) fn annotations(object: &Value) -> impl Iterator<Item = (&String, &Value)> {
     object["metadata"]["annotations"]
         .as_object()

@@ -1,6 +1,7 @@
-//! The arithmetic of rolling and scaling: numbers in, numbers out.
+//! The arithmetic of rolling updates and proportional scaling.
 //!
-//! Sets are given as their sizes; every change of a size is also kept as a step, to be told.
+//! Works only on replica counts, never on objects. Each change of a count is recorded as a step, which becomes an
+//! Event.
 
 use std::cmp::Reverse;
 
@@ -8,29 +9,29 @@ use skiff_api::Millis;
 
 use super::bounds::Bounds;
 
-/// One ReplicaSet as the arithmetic sees it.
+/// The replica counts of one ReplicaSet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Size {
-    /// The set's name: the last tie-breaker.
+    /// The ReplicaSet's name, used as the final tie-breaker.
     pub(super) name: String,
-    /// When the set was made.
+    /// The ReplicaSet's creation time.
     pub(super) created: Millis,
     /// `spec.replicas`.
     pub(super) replicas: i64,
-    /// `status.availableReplicas`; may be of a moment when the set was larger.
+    /// `status.availableReplicas`, which may be stale and date from before a scale-down.
     pub(super) available: i64,
     /// How many of its pods may be writing exclusive data of the new template, terminating ones included.
     pub(super) writers: i64,
-    /// The Deployment's `replicas` when the set was last sized, if that was noted.
+    /// The Deployment's `replicas` when the ReplicaSet was last scaled, if recorded.
     pub(super) desired: Option<i64>,
-    /// The Deployment's most pods when the set was last sized, if that was noted.
+    /// The Deployment's `replicas` plus `maxSurge` when the ReplicaSet was last scaled, if recorded.
     pub(super) most: Option<i64>,
-    /// The changes of `replicas` so far: from, to.
+    /// The changes to `replicas` in this pass, as `(from, to)`.
     pub(super) steps: Vec<(i64, i64)>,
 }
 
 impl Size {
-    /// Changes the size, noting what it was sized for.
+    /// Sets the replica count, and records the Deployment's limits at this time.
     pub(super) fn scale(&mut self, replicas: i64, bounds: &Bounds) {
         let replicas = replicas.max(0);
         if replicas != self.replicas {
@@ -41,12 +42,12 @@ impl Size {
         self.most = Some(bounds.most());
     }
 
-    /// The available pods that will still be there at this size.
+    /// The number of available pods that will remain at the current replica count.
     fn available(&self) -> i64 {
         self.available.min(self.replicas)
     }
 
-    /// Whether the set is all that its Deployment wants.
+    /// Whether this ReplicaSet alone has all of the Deployment's desired pods available.
     fn is_saturated(&self, bounds: &Bounds) -> bool {
         self.replicas == bounds.replicas
             && self.desired == Some(bounds.replicas)
@@ -58,7 +59,7 @@ fn total(new: &Size, old: &[&mut Size]) -> i64 {
     new.replicas + old.iter().map(|size| size.replicas).sum::<i64>()
 }
 
-/// How large the new set may be made at once.
+/// The largest size to which the new ReplicaSet can be scaled now without exceeding `maxSurge`.
 pub(super) fn grown(bounds: &Bounds, new: &Size, old: &[&mut Size]) -> i64 {
     let taken: i64 = old.iter().map(|size| size.replicas.max(size.writers)).sum();
     let room = bounds.most() - new.replicas - taken;
@@ -68,10 +69,10 @@ pub(super) fn grown(bounds: &Bounds, new: &Size, old: &[&mut Size]) -> i64 {
     new.replicas + room.min(bounds.replicas - new.replicas)
 }
 
-/// Rolls from the old sets to the new one as far as the bounds allow now.
+/// Moves replicas from the old ReplicaSets to the new one, as far as `maxSurge` and `maxUnavailable` allow.
 pub(super) fn roll(bounds: &Bounds, new: &mut Size, old: &mut [&mut Size]) {
     old.sort_by(|a, b| (a.created, &a.name).cmp(&(b.created, &b.name)));
-    // A scale-down makes room for the next scale-up; each round moves pods from old to new.
+    // Each scale-down may allow another scale-up, so repeat until nothing changes.
     loop {
         let before = (new.replicas, total(new, old));
         let wanted = if new.replicas > bounds.replicas {
@@ -89,7 +90,7 @@ pub(super) fn roll(bounds: &Bounds, new: &mut Size, old: &mut [&mut Size]) {
     }
 }
 
-/// Takes from the old sets what the new one's available pods allow: the unhealthy first.
+/// Scales down the old ReplicaSets as far as `maxUnavailable` allows, removing unhealthy replicas first.
 fn shrink(bounds: &Bounds, new: &Size, old: &mut [&mut Size]) {
     let unavailable_new = new.replicas - new.available();
     let spare = total(new, old) - bounds.fewest() - unavailable_new;
@@ -116,7 +117,7 @@ fn take(size: &mut Size, count: i64, bounds: &Bounds) -> i64 {
     count
 }
 
-/// Whether the Deployment was scaled since its sets were sized.
+/// Whether the Deployment's `replicas` has changed since its ReplicaSets were last scaled.
 pub(super) fn is_rescaled<'a>(bounds: &Bounds, sets: impl IntoIterator<Item = &'a Size>) -> bool {
     let mut active = sets.into_iter().filter(|size| size.replicas > 0);
     active.any(|size| {
@@ -125,8 +126,8 @@ pub(super) fn is_rescaled<'a>(bounds: &Bounds, sets: impl IntoIterator<Item = &'
     })
 }
 
-/// Carries a change of the Deployment's `replicas` over to its sets: in proportion, if it comes
-/// in the middle of a rolling update.
+/// Applies a change of the Deployment's `replicas` to its ReplicaSets. During a rolling update they are scaled
+/// proportionally.
 pub(super) fn rescale(bounds: &Bounds, new: Option<&mut Size>, old: Vec<&mut Size>, rolling: bool) {
     let saturated = new.as_ref().is_some_and(|new| new.is_saturated(bounds));
     let fresh = new.as_ref().map(|new| new.name.clone());
@@ -148,7 +149,7 @@ pub(super) fn rescale(bounds: &Bounds, new: Option<&mut Size>, old: Vec<&mut Siz
     }
 }
 
-/// The only set with pods; or the newest of all, if none has any.
+/// The only ReplicaSet with replicas, or the newest one if none has any.
 fn only_active<'a>(all: &'a mut [&mut Size], fresh: Option<&str>) -> Option<&'a mut Size> {
     let active = all.iter().filter(|size| size.replicas > 0).count();
     let chosen = match active {
@@ -165,7 +166,7 @@ fn only_active<'a>(all: &'a mut [&mut Size], fresh: Option<&str>) -> Option<&'a 
     chosen.map(|size| &mut **size)
 }
 
-/// Gives or takes pods in proportion to the sets' sizes; the largest gets what rounding leaves.
+/// Scales the ReplicaSets in proportion to their sizes. The largest one absorbs the rounding remainder.
 fn share_out(bounds: &Bounds, mut active: Vec<&mut Size>) {
     let allowed = if bounds.replicas > 0 {
         bounds.most()
@@ -205,7 +206,7 @@ fn share_out(bounds: &Bounds, mut active: Vec<&mut Size>) {
     }
 }
 
-/// By how much a set changes if it keeps its part of the whole, rounded half away from zero.
+/// The change in replicas that preserves a ReplicaSet's share of the total, rounded half away from zero.
 fn proportion(bounds: &Bounds, size: &Size, allowed: i64) -> i64 {
     if bounds.replicas == 0 {
         return -size.replicas;

@@ -1,5 +1,5 @@
-//! Which pods are behind a service, and at which ports. Pods that resolve the name of a port to
-//! different numbers are in different groups.
+//! Selects the pods behind a Service and resolves their ports. Pods that resolve a named port to different numbers go
+//! into different groups.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,19 +9,19 @@ use skiff_api::{Kind, Object, PodView, ServiceView};
 
 use crate::state::State;
 
-/// A port of endpoints.
+/// A port of an EndpointSlice or Endpoints object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) struct Port {
-    /// The name of the service's port.
+    /// The name of the Service port.
     pub(in super::super) name: String,
-    /// The number at the pods.
+    /// The target port number on the pods.
     pub(in super::super) number: u16,
     pub(in super::super) protocol: String,
     pub(in super::super) app_protocol: Option<String>,
 }
 
 impl Port {
-    /// As in an EndpointSlice, and in Endpoints.
+    /// The port's JSON, which is the same in EndpointSlices and Endpoints.
     pub(in super::super) fn wire(&self) -> Value {
         let mut wire = json!({"name": self.name, "port": self.number, "protocol": self.protocol});
         if let Some(word) = &self.app_protocol {
@@ -30,7 +30,7 @@ impl Port {
         wire
     }
 
-    /// The ports of an EndpointSlice, or of a subset of Endpoints.
+    /// Parses the ports of an EndpointSlice or of an Endpoints subset.
     pub(in super::super) fn all(wire: &Value) -> Vec<Self> {
         let ports = wire.as_array().into_iter().flatten();
         ports
@@ -44,24 +44,24 @@ impl Port {
     }
 }
 
-/// A pod behind a service.
+/// A pod that a Service selects.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Member<'a> {
     pub(in super::super) pod: &'a Object,
     pub(in super::super) ip: IpAddr,
     pub(in super::super) node: Option<&'a str>,
-    /// Its name below the service's.
+    /// The pod's host name, if its subdomain is this Service.
     pub(in super::super) hostname: Option<&'a str>,
     pub(in super::super) ready: bool,
     pub(in super::super) serving: bool,
     pub(in super::super) terminating: bool,
 }
 
-/// The pods behind a service that have the same ports.
+/// The pods of a Service that share the same resolved ports.
 pub(in super::super) type Group<'a> = (Vec<Port>, Vec<Member<'a>>);
 
-/// The pods behind a service, by their ports, each group in the order of names. A service that
-/// selects nothing has one group with nobody in it.
+/// Groups a Service's pods by their resolved ports, each group sorted by name. A Service without pods has one empty
+/// group.
 pub(in super::super) fn groups<'a>(
     state: &'a State,
     service: &'a Object,
@@ -97,7 +97,7 @@ fn selected<'a>(
         .filter(|pod| view.selects(&pod.meta().labels));
     chosen.filter_map(|pod| {
         let seen = pod.pod().filter(|seen| !seen.phase.is_terminal())?;
-        // The cluster's network is one of IPv4 addresses.
+        // The cluster network is IPv4 only.
         let ip = seen.ip.filter(IpAddr::is_ipv4)?;
         Some((pod, seen, ip))
     })
@@ -126,7 +126,7 @@ fn member<'a>(
     }
 }
 
-/// The ports of a service as a pod has them; a name that it does not know leads nowhere.
+/// Resolves a Service's ports for one pod. Named ports that the pod does not declare are skipped.
 fn ports(spec: &Value, pod: Option<&PodView>) -> Vec<Port> {
     let ports = spec["ports"].as_array().into_iter().flatten();
     ports.filter_map(|port| resolve(port, pod)).collect()

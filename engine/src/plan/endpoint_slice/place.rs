@@ -1,5 +1,5 @@
-//! Which endpoint is in which slice. An endpoint stays where it is: every slice that changes is
-//! sent to every node.
+//! Assigns endpoints to slices. Existing endpoints stay in their slice, because every changed slice is sent to every
+//! node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,16 +8,16 @@ use serde_json::{Value, json};
 use super::{Group, Member, Port};
 use crate::draft::Draft;
 
-/// Endpoints in a slice: a change of one of them costs the bytes of all. Kubernetes' default.
+/// The maximum number of endpoints per slice, as in Kubernetes. A change to one endpoint resends the whole slice.
 pub(in super::super) const SLICE_MAX: usize = 100;
 
-/// What a slice is to hold.
+/// The desired contents of one slice.
 pub(super) struct Content {
     pub(super) ports: Vec<Port>,
     pub(super) endpoints: Vec<Value>,
 }
 
-/// The content of each slice that is there, by its index, and of those that are missing.
+/// The desired contents of all slices, each with the index of an existing slice, or `None` if a new slice is needed.
 pub(super) fn place(slices: &[Draft], groups: Vec<Group<'_>>) -> Vec<(Option<usize>, Content)> {
     let mut free: BTreeSet<usize> = (0..slices.len()).collect();
     let homes: Vec<Vec<usize>> = groups
@@ -27,7 +27,7 @@ pub(super) fn place(slices: &[Draft], groups: Vec<Group<'_>>) -> Vec<(Option<usi
     let mut placed = Vec::new();
     for ((ports, members), mut home) in groups.into_iter().zip(homes) {
         if home.is_empty() {
-            // Ports that nobody has any more make room for new ones.
+            // Reuse a slice whose ports no longer match any group.
             home.extend(free.pop_first());
         }
         placed.extend(fill(slices, ports, &members, &home));
@@ -54,7 +54,7 @@ fn ports_of(slice: &Draft) -> Vec<Port> {
     Port::all(&slice.value["ports"])
 }
 
-/// Fills the slices of one group, and as many new ones as it takes.
+/// Distributes one group's endpoints over its existing slices, adding new slices as needed.
 fn fill(
     slices: &[Draft],
     ports: Vec<Port>,
@@ -75,7 +75,7 @@ fn fill(
         });
         filled.push((Some(*index), kept.take(SLICE_MAX).collect()));
     }
-    // By name, as they came.
+    // Add the remaining endpoints in name order.
     let mut rest = members
         .iter()
         .filter(|member| waiting.contains_key(member.pod.meta().uid.as_str()))

@@ -1,5 +1,5 @@
-//! The queue of a namespace whose ResourceQuota has the annotation [`QUEUE`]. Jobs start by priority, then
-//! by age, each when the quotas have room for all pods that it runs at once.
+//! Job queueing in namespaces that have a ResourceQuota with the [`QUEUE`] annotation. Jobs start in order of priority,
+//! then age. A Job starts only when the quotas allow all of its parallel pods.
 
 use std::cmp::Reverse;
 
@@ -23,7 +23,7 @@ fn is_on(state: &State, namespace: &str) -> bool {
     quotas.any(|quota| annotation(&quota.to_value(), QUEUE) == "true")
 }
 
-/// A Job's place in the queue, the least first; `None` if it does not wait.
+/// A Job's sort key in the queue, smallest first; `None` if the Job is not waiting.
 fn rank<'a>(state: &State, job: &'a Object) -> Option<(Reverse<i64>, Millis, &'a Key)> {
     let value = job.to_value();
     let spec = &value["spec"];
@@ -38,7 +38,7 @@ fn rank<'a>(state: &State, job: &'a Object) -> Option<(Reverse<i64>, Millis, &'a
     })
 }
 
-/// The Job whose turn a change may have brought; all that waited when a queue ends.
+/// The Job at the head of the queue, if the change may let it start. If queueing is off, returns all queued Jobs.
 pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
     let Key {
         kind, namespace, ..
@@ -68,7 +68,7 @@ pub(super) fn wakes(state: &State, change: &Change) -> Vec<Key> {
     first.map(|(.., key)| key.clone()).into_iter().collect()
 }
 
-/// Whether a Job may make pods. If not, its condition `Queued` says why.
+/// Whether a Job may create pods. If not, sets its `Queued` condition with the reason.
 pub(super) fn admits(job: &mut Workload<'_>) -> bool {
     let Some(message) = &obstacle(job) else {
         condition::remove(&mut job.draft.value["status"], QUEUED);
@@ -94,7 +94,7 @@ fn obstacle(job: &mut Workload<'_>) -> Option<String> {
         .filter_map(|other| rank(state, other))
         .any(|other| other < own)
     {
-        return Some("Waiting behind Jobs that are older or of a higher priority".to_owned());
+        return Some("Waiting for Jobs that are older or have a higher priority".to_owned());
     }
     let template: &Value = &job.spec["template"];
     let mut pod = Draft::new(Kind::Pod, namespace, "next", job.stamper).with_template(template);
@@ -109,7 +109,8 @@ fn obstacle(job: &mut Workload<'_>) -> Option<String> {
             .take_while(|_| quotas.take(None, &pod).is_ok())
             .count()
     };
-    // A Job that is larger than all room for Jobs starts with what there is, and blocks nobody for ever.
+    // A Job that could never fit needs only the quota that is free when no other Job runs. Otherwise it would block
+    // the queue forever.
     let is_no_job = |other: &Object| crate::plan::controller_key(other, Kind::Job).is_none();
     let needed = fitting(Quotas::counting(state, namespace, is_no_job));
     (fitting(Quotas::read(state, namespace)) < needed)

@@ -1,4 +1,4 @@
-//! Which pods a running Job lacks or has too many of.
+//! Creates and deletes the pods of a running Job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,32 +13,32 @@ use crate::Draft;
 use crate::plan::fencing::is_fenced;
 use crate::plan::workload::{Workload, is_deleted, is_lost, is_ready, may_run};
 
-/// The wait after a first failure. It doubles with each further one, as in Kubernetes.
+/// The back-off after the first failure. It doubles with each further failure, as in Kubernetes.
 const BACK_OFF: Duration = Duration::from_secs(10);
 const BACK_OFF_MAX: Duration = Duration::from_secs(600);
 
-/// Whether a pod has to end before its successor starts.
+/// Whether a pod must terminate before its replacement may start.
 fn is_awaited(job: &Workload<'_>, pod: &Object) -> bool {
     job.spec["podReplacementPolicy"] == "Failed" || is_fenced(pod) || job.exclusive.is_held_by(pod)
 }
 
-/// Whether it is too early to count a pod.
+/// Whether a pod still counts as active, so that it cannot be counted as succeeded or failed yet.
 pub(super) fn holds_place(job: &Workload<'_>, pod: &Object) -> bool {
     may_run(pod) && (!is_deleted(pod) || is_awaited(job, pod))
 }
 
-/// Whether another pod does the work of this one, whose node is silent. Its deletion is no failure.
+/// Whether a pod on an unreachable node is being replaced. Its deletion does not count as a failure.
 pub(super) fn is_replaced(job: &Workload<'_>, pod: &Object) -> bool {
     is_lost(pod) && !is_awaited(job, pod)
 }
 
-/// How many pods should run now.
+/// The desired number of active pods, given `done` finished completions.
 pub(super) fn wanted(spec: &Value, done: usize) -> usize {
     let left = number(spec, "completions").map_or(usize::MAX, |all| all.saturating_sub(done));
     left.min(number(spec, "parallelism").unwrap_or(1))
 }
 
-/// Deletes pods that are not needed. They do not count as failed.
+/// Deletes unneeded pods without counting them as failed.
 pub(super) fn dismiss(job: &mut Workload<'_>, pods: &[&Object]) {
     for pod in pods.iter().filter(|pod| !is_deleted(pod)) {
         let mut freed = Draft::of(pod);
@@ -47,7 +47,7 @@ pub(super) fn dismiss(job: &mut Workload<'_>, pods: &[&Object]) {
     }
 }
 
-/// Deletes and creates pods until as many run as should, each index in one of them.
+/// Deletes and creates pods until the desired number is active, with at most one pod per index.
 pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]) {
     let spec = job.spec;
     let wanted = wanted(spec, tally.succeeded + tally.given_up.len());
@@ -72,7 +72,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
             dismiss(job, &[pod]);
         }
     }
-    // The pods of a work queue stop coming with the first success.
+    // A work-queue Job (one without `completions`) creates no more pods after its first success.
     if count >= wanted || (spec["completions"].is_null() && tally.succeeded > 0) {
         return;
     }
@@ -98,7 +98,7 @@ pub(super) fn adjust(job: &mut Workload<'_>, tally: &Tally<'_>, pods: &[&Object]
     }
 }
 
-/// Until when failures hold new pods back: those of an index, or with `None` all.
+/// When the failure back-off ends, for each index. An index of `None` applies to the whole Job.
 fn back_off(spec: &Value, tally: &Tally<'_>, pods: &[&Object]) -> Vec<(Option<usize>, Millis)> {
     let in_phase = |phase| {
         pods.iter().filter(move |pod| {
@@ -134,7 +134,7 @@ fn tracked(pod: Draft) -> Draft {
     pod.with_meta("finalizers", finalizers)
 }
 
-/// A pod that finds its index in its labels, annotations, host name and environment.
+/// A new pod with its completion index in its labels, annotations, host name and environment.
 fn indexed(job: &mut Workload<'_>, tally: &Tally<'_>, index: usize) -> Draft {
     const VARIABLE: &str = "JOB_COMPLETION_INDEX";
     let mut pod = job

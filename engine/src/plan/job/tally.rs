@@ -1,4 +1,4 @@
-//! What a Job's pods have come to: successes and failures, by index, as its `podFailurePolicy` sees them.
+//! Counts a Job's succeeded and failed pods, per index and according to its `podFailurePolicy`.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +10,19 @@ use super::{INDEX, number, run};
 use crate::indexes::Indexes;
 use crate::plan::workload::Workload;
 
-/// The annotation of a Job with `backoffLimitPerIndex`: a JSON map from open indexes to their failures.
+/// The annotation of a Job with `backoffLimitPerIndex`: a JSON map from each unfinished index to its failure count.
 const FAILURES: &str = "skiff.io/index-failures";
 
-/// The counts of a Job.
+/// The success and failure counts of a Job.
 pub(super) struct Tally<'a> {
     spec: &'a Value,
     pub(super) succeeded: usize,
     pub(super) failed: usize,
     pub(super) completed: Indexes,
-    /// The indexes that are not tried again.
+    /// The indexes that have failed permanently.
     pub(super) given_up: Indexes,
     pub(super) failures: BTreeMap<usize, usize>,
-    /// What has matched a `FailJob` rule.
+    /// The message for the first pod that matched a `FailJob` rule.
     pub(super) fatal: Option<String>,
 }
 
@@ -59,14 +59,14 @@ impl<'a> Tally<'a> {
         self.spec["completionMode"] == "Indexed"
     }
 
-    /// The index of a pod, if that has neither succeeded nor been given up.
+    /// A pod's completion index, if that index has neither succeeded nor failed permanently.
     pub(super) fn open_index(&self, pod: &Object) -> Option<usize> {
         let index = pod.meta().labels.get(INDEX)?.parse().ok()?;
         let is_open = !self.completed.contains(index) && !self.given_up.contains(index);
         (self.is_indexed() && is_open && index < number(self.spec, "completions")?).then_some(index)
     }
 
-    /// Counts a pod that has ended or was deleted.
+    /// Counts a pod that has terminated or was deleted.
     pub(super) fn count(&mut self, job: &Workload<'_>, pod: &Object) {
         let index = self.open_index(pod);
         if self.is_indexed() && index.is_none() {
@@ -117,14 +117,14 @@ impl<'a> Tally<'a> {
     }
 }
 
-/// The statuses of all containers of a pod.
+/// The statuses of a pod's containers, including init containers.
 pub(super) fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
     items(pod, "/status/containerStatuses")
         .iter()
         .chain(items(pod, "/status/initContainerStatuses"))
 }
 
-/// The action of the first rule that a failed pod matches, and Kubernetes' sentence about it.
+/// The action of the first `podFailurePolicy` rule that a failed pod matches, with Kubernetes' message for the match.
 fn rule<'a>(spec: &'a Value, pod: &Object) -> Option<(&'a str, String)> {
     let (name, pod) = (
         format!("{}/{}", pod.key().namespace, pod.key().name),

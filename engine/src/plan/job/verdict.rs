@@ -1,5 +1,6 @@
-//! Whether a Job has succeeded or failed, in Kubernetes' words. The verdict comes first, as the condition
-//! `SuccessCriteriaMet` or `FailureTarget`; `Complete` or `Failed` follows when its pods have ended.
+//! Decides whether a Job has succeeded or failed, with Kubernetes' reasons and messages. The outcome is first recorded
+//! as the `SuccessCriteriaMet` or `FailureTarget` condition. `Complete` or `Failed` follows once the pods have
+//! terminated.
 
 use std::time::Duration;
 
@@ -17,10 +18,10 @@ use crate::plan::workload::Workload;
 const SUCCESS: &str = "SuccessCriteriaMet";
 const FAILURE: &str = "FailureTarget";
 
-/// A reason and a message.
+/// A condition's reason and message.
 type Why = (&'static str, String);
 
-/// Writes the verdict down if there is a new one. Returns whether the Job has one.
+/// Records the Job's outcome if it has just been decided. Returns whether the Job has an outcome.
 pub(super) fn reach(job: &mut Workload<'_>, tally: &Tally<'_>, running: &[&Object]) -> bool {
     if [SUCCESS, FAILURE]
         .iter()
@@ -29,7 +30,7 @@ pub(super) fn reach(job: &mut Workload<'_>, tally: &Tally<'_>, running: &[&Objec
         return true;
     }
     let failed = failure(job.spec, tally, running).map(|why| (FAILURE, why));
-    // Work that is done stays done, however late a leader looks at it.
+    // Check success before the deadline, so that a finished Job does not fail just because the leader noticed late.
     let verdict = failed.or_else(|| Some((SUCCESS, success(job.spec, tally, running)?)));
     let Some((kind, (reason, message))) = verdict.or_else(|| Some((FAILURE, overdue(job)?))) else {
         return false;
@@ -46,7 +47,7 @@ pub(super) fn reach(job: &mut Workload<'_>, tally: &Tally<'_>, running: &[&Objec
     true
 }
 
-/// Ends a Job that has a verdict.
+/// Sets the final `Complete` or `Failed` condition from the recorded outcome.
 pub(super) fn conclude(job: &mut Workload<'_>) {
     let value = &job.draft.value;
     let verdict = holds(value, FAILURE)
@@ -102,7 +103,7 @@ fn failure(spec: &Value, tally: &Tally<'_>, running: &[&Object]) -> Option<Why> 
     Some((reason, message.to_owned()))
 }
 
-/// How often containers were restarted in place.
+/// The total container restart count of the running pods, if the restart policy is `OnFailure`.
 fn restarts(spec: &Value, running: &[&Object]) -> usize {
     let pods = running
         .iter()

@@ -1,5 +1,5 @@
-//! The restart grace: an agent that is stopped says within what time it will be back. Until then its pods,
-//! which keep running, stay in their services, unless probes show that they have stopped answering.
+//! The restart grace period. An agent that is stopped announces how soon it will be back. Until then its pods keep
+//! running and stay in their Services, unless probes show that they no longer respond.
 
 use std::time::Duration;
 
@@ -12,11 +12,11 @@ use crate::draft::Draft;
 use crate::event::Severity;
 use crate::plan::condition;
 
-/// The reason of `Ready=Unknown` meanwhile.
+/// The reason for `Ready=Unknown` during the grace period.
 const STOPPED: &str = "AgentStopped";
 
-/// Until when a node's agent is expected back; none if it did not say so, or that time is over. The silence has
-/// to be short enough as well: the taint may be from a leader whose clock was wrong.
+/// When the node's grace period ends; `None` if none was announced or it has expired. The time since the last heartbeat
+/// limits it too, because the taint's timestamp may come from a leader with a wrong clock.
 pub(super) fn until(node: &Draft, silence: Duration, now: Millis) -> Option<Millis> {
     let within = duration::parse(annotation(&node.value, BACK_WITHIN)).ok()?;
     let since = taints::added(node, UNREACHABLE).unwrap_or(now);
@@ -24,17 +24,17 @@ pub(super) fn until(node: &Draft, silence: Duration, now: Millis) -> Option<Mill
     Some(since.after(within).min(by_silence)).filter(|until| now < *until)
 }
 
-/// Whether the node's agent has said that its host is shutting down.
+/// Whether the node's agent has announced that its host is shutting down.
 pub(super) fn is_shutting_down(node: &Draft) -> bool {
     annotation(&node.value, BACK_WITHIN) == SHUTDOWN
 }
 
-/// Whether the node's pods have stopped answering during the grace.
+/// Whether the node's pods stopped responding to probes during the grace period.
 pub(super) fn has_failed(node: &Draft) -> bool {
     Probes::of(&node.value).is_some_and(|probes| probes.failed)
 }
 
-/// What to say of a node whose agent has just stopped.
+/// The report for a node whose agent has just stopped; `None` if that is already reported.
 pub(super) fn said(node: &Draft, until: Millis) -> Option<Said> {
     let ready = condition::find(&node.value["status"], "Ready");
     let known = ready.is_some_and(|ready| ready["reason"] == STOPPED);

@@ -1,8 +1,8 @@
-//! When to mistrust what is seen: if most nodes fell silent together, the fault is probably on
-//! this side, and moving their pods would only do harm.
+//! Detects mass failures. If most nodes become unreachable together, the fault is probably on the leader's side, and
+//! moving their pods would only do harm.
 //!
-//! Nodes that are cut off in one moment are not seen to fall in one moment, since their heartbeats
-//! do not keep step. So those that are late count with the first that fell.
+//! Heartbeats are not synchronized, so nodes that are cut off at the same time are detected at different times. Nodes
+//! with late heartbeats are therefore counted together with those that have already failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,47 +10,47 @@ use std::time::Duration;
 
 use skiff_api::Millis;
 
-/// Nodes that fell within this time of each other fell together.
+/// Nodes that fail within this time of each other count as failing together.
 const TOGETHER: Duration = Duration::from_secs(60);
 
-/// The nodes that are not ready.
+/// The nodes that are not ready, or whose heartbeats are late.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Fallen {
-    /// How many nodes there are in all.
+    /// The total number of nodes.
     pub(super) nodes: usize,
-    /// Since when each node is not ready.
+    /// Since when each failed node has been not ready.
     pub(super) since: BTreeMap<Arc<str>, Millis>,
-    /// Nodes that have not fallen, but whose heartbeats are late.
+    /// Nodes whose heartbeats are late but that are not unreachable yet.
     pub(super) late: BTreeSet<Arc<str>>,
     /// The time of this pass.
     pub(super) now: Millis,
 }
 
-/// How many nodes fell together with one, of how many that stood before.
+/// The nodes that failed together with a given node, compared with the number that were healthy before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Company {
     pub(super) fell: usize,
-    /// How many more are about to fall together with it, or only late.
+    /// The number of further nodes with late heartbeats, which may be about to fail too.
     pub(super) late: usize,
     pub(super) stood: usize,
     pub(super) since: Millis,
 }
 
 impl Company {
-    /// Whether nothing had better be done: more than half fell, or seem to be falling.
-    /// The only node of a cluster never loses its pods, which could go nowhere.
+    /// Whether more than half of the nodes have failed or are late, in which case no pods are moved. The only node of a
+    /// cluster therefore always keeps its pods.
     pub(super) const fn is_suspicious(&self) -> bool {
         2 * (self.fell + self.late) > self.stood
     }
 
-    /// Whether more than half are known to have fallen.
+    /// Whether more than half of the nodes have failed, not counting late ones.
     pub(super) const fn is_certain(&self) -> bool {
         2 * self.fell > self.stood
     }
 }
 
 impl Fallen {
-    /// Whether no node stands for certain.
+    /// Whether every node has failed or is late.
     pub(super) fn is_everybody(&self) -> bool {
         let late = self
             .late
@@ -59,7 +59,7 @@ impl Fallen {
         self.since.len() + late.count() >= self.nodes
     }
 
-    /// The company in which a node fell; `None` if it stands.
+    /// The group of nodes that failed together with `node`; `None` if `node` has not failed.
     pub(super) fn company(&self, node: &str) -> Option<Company> {
         let since = *self.since.get(node)?;
         let begun = |other: Millis| Millis(other.0).after(TOGETHER);

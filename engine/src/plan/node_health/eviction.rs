@@ -1,6 +1,6 @@
-//! Moves pods off nodes with `NoExecute` taints: at once, or when their toleration ends.
+//! Evicts pods from nodes with `NoExecute` taints, immediately or when their toleration expires.
 //!
-//! An eviction is a graceful deletion; the pods' owners make the replacements.
+//! An eviction is a graceful deletion. The pods' owners create the replacements.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,11 +19,11 @@ use crate::plan::deletion;
 use crate::stamp::Stamper;
 use crate::state::State;
 
-/// Pods evicted in a second, over all nodes: a mistake must not empty a large cluster in a blink.
+/// The maximum number of evictions per second across all nodes, so that a mistake cannot empty a large cluster at once.
 const RATE: usize = 200;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Evicts from the given nodes, as they will be after this pass, whatever is due. Returns whom.
+/// Evicts the pods that are due from the given nodes, whose taints are already updated. Returns the evicted pods.
 pub(super) fn plan(
     state: &State,
     nodes: &[Tended],
@@ -40,15 +40,15 @@ pub(super) fn plan(
     for tended in nodes {
         let name = &tended.node.key().name;
         let suspicion = fallen.company(name).filter(Company::is_suspicious);
-        // Nodes that join together are not ready yet, and have no pods that could be moved. Nor is
-        // anything held back for agents that have just restarted and are not ready for a moment.
+        // Report paused evictions only if there is something to evict. Nodes that are joining have no pods, and agents
+        // that have just restarted have no `NoExecute` taint.
         if let Some(company) = suspicion.filter(Company::is_certain)
             && !executing(&tended.node, false).is_empty()
             && state.pods_on(name).any(is_running)
         {
             tell_stopped(state, &tended.node, company, stamper, plan);
         }
-        // Other nodes' probes can cut a grace short, but must not be able to stop a pod.
+        // Probes by other nodes can end a grace period early, but must never cause an eviction.
         let doubt = suspicion.is_some() || tended.health == Health::Back || tended.grace.is_some();
         let taints = executing(&tended.node, doubt);
         if taints.is_empty() {
@@ -71,7 +71,7 @@ pub(super) fn plan(
     evicted
 }
 
-/// When the first pod of a node goes that falls silent now; none if all stay.
+/// When the first pod would be evicted if the node became unreachable now; `None` if all pods tolerate that forever.
 pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<Millis> {
     let taint = Taint {
         key: UNREACHABLE.into(),
@@ -84,7 +84,7 @@ pub(super) fn first_deadline(state: &State, node: &str, now: Millis) -> Option<M
     ends.min()
 }
 
-/// How many pods may still be evicted within this second; counted once it matters.
+/// The remaining evictions in the current second, computed on first use.
 struct Budget<'a> {
     state: &'a State,
     nodes: &'a [Tended],
@@ -92,7 +92,7 @@ struct Budget<'a> {
 }
 
 impl Budget<'_> {
-    /// Takes one, if there is one.
+    /// Consumes one eviction. Returns `false` if none is left.
     fn take(&mut self, now: Millis) -> bool {
         let left = self
             .left
@@ -102,7 +102,7 @@ impl Budget<'_> {
     }
 }
 
-/// The taints that drive pods away. In doubt those that only say "not ready" do not count.
+/// The node's `NoExecute` taints. If `doubt` is set, the not-ready and unreachable taints are left out.
 fn executing(node: &Object, doubt: bool) -> Vec<Taint> {
     let taints = node
         .node()
@@ -122,15 +122,15 @@ pub(super) fn is_running(pod: &Object) -> bool {
     pod.pod().is_some_and(|view| !view.phase.is_terminal())
 }
 
-/// When a pod has to leave: at the first moment at which it does not tolerate a taint. One that is
-/// leaving already need not.
+/// When a pod must be evicted: the earliest time at which it no longer tolerates one of the taints. `None` if it
+/// tolerates them forever or is already terminating.
 fn due(pod: &Object, taints: &[Taint], silence: Duration, now: Millis) -> Option<Millis> {
     let view = pod.pod().filter(|_| pod.meta().deletion.is_none())?;
     let due = |taint: &Taint| {
         let (tolerated, heard) = match &*taint.key {
             NOT_READY => (view.stays_unready?, now),
-            // The time must have passed by the leader's monotonic clock as well: a clock on the wall
-            // that jumps must not cut it short.
+            // The toleration must also have expired on the leader's monotonic clock, so that a jump of the wall clock
+            // cannot shorten it.
             UNREACHABLE => {
                 let tolerated = view.stays_unheard?;
                 (tolerated, now.after(tolerated.saturating_sub(silence)))
@@ -175,7 +175,7 @@ fn evict(state: &State, pod: &Object, stamper: &mut Stamper, plan: &mut Plan) {
     plan.note(state, &note, stamper);
 }
 
-/// How many pods of these nodes were marked within the last second.
+/// How many pods on these nodes were marked for deletion within the last second.
 fn recent(state: &State, nodes: &[Tended], now: Millis) -> usize {
     let pods = nodes
         .iter()
@@ -186,7 +186,7 @@ fn recent(state: &State, nodes: &[Tended], now: Millis) -> usize {
         .count()
 }
 
-/// Says once for each fall why nothing is evicted.
+/// Records an Event, once per outage, that explains why evictions are paused.
 fn tell_stopped(
     state: &State,
     node: &Object,
@@ -201,8 +201,8 @@ fn tell_stopped(
         late: _,
     } = company;
     let message = format!(
-        "{fell} of {stood} nodes became not ready together: \
-         their pods stay, the fault may lie elsewhere"
+        "{fell} of {stood} nodes became not ready together: their pods are not evicted, because the fault \
+             may be in the network or the servers"
     );
     let note = Note {
         about: node,

@@ -1,5 +1,5 @@
-//! Marks the pods of which nothing is known: they leave their services, and their owners start
-//! others elsewhere. Nothing is stopped here, and what the pods' agent says next undoes the marks.
+//! Marks the pods of unreachable or not-ready nodes as lost. They are removed from their Services, and their owners
+//! start replacements elsewhere. Never stops a pod. The agent's next status report clears the marks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use crate::plan::Plan;
 use crate::plan::condition::{self, Condition};
 use crate::state::State;
 
-/// Pods that one pass gives up for lost, over all nodes. There are four passes a second: a mistake
-/// must not fill a large cluster with replacements in a blink.
+/// The maximum number of pods marked as lost per pass, across all nodes. There are four passes per second. The limit
+/// keeps a mistake from flooding a large cluster with replacements.
 pub(super) const LOST_MAX: usize = 50;
 
-/// Marks the pods of the given nodes, but for those that were evicted in this pass.
+/// Marks the pods of the given nodes, except those evicted in this pass.
 pub(super) fn plan(
     state: &State,
     nodes: &[Tended],
@@ -27,7 +27,7 @@ pub(super) fn plan(
     evicted: &BTreeSet<Key>,
     plan: &mut Plan,
 ) {
-    // Then nobody is left who could serve in their place, and the fault is probably ours.
+    // If all nodes have failed, none could run replacements, and the fault is probably on the leader's side.
     if fallen.is_everybody() {
         return;
     }
@@ -48,7 +48,7 @@ pub(super) fn plan(
                 plan.look_again(due);
                 continue;
             }
-            // A fenced pod is replaced when its lease is over.
+            // A fenced pod is replaced only when its lease has expired.
             let is_new = replaced && pod.pod().is_some_and(|view| !view.lost && !view.fenced);
             let gives_up = is_new && left > 0;
             if gives_up {
@@ -61,7 +61,7 @@ pub(super) fn plan(
     }
 }
 
-/// For how long a pod is left alone on a node that says that it is not ready.
+/// How long a pod may stay on a not-ready node before it is marked.
 fn patience(pod: &Object) -> Duration {
     if pod.pod().is_some_and(|view| view.stranded) {
         STRANDED_PATIENCE
@@ -70,7 +70,7 @@ fn patience(pod: &Object) -> Duration {
     }
 }
 
-/// A pod of which nothing is known is not ready, as far as anybody can tell.
+/// Sets the pod's `Ready` condition to False. If `gives_up` is set, also marks the pod as lost so that it is replaced.
 fn mark(pod: &Object, node: &str, gives_up: bool, now: Millis) -> Option<Write> {
     let ready = pod.pod().is_some_and(|view| view.ready);
     if !ready && !gives_up {

@@ -1,8 +1,9 @@
-//! Verifies that a node's pods still answer during its restart grace. A few other nodes, the witnesses, ping them.
+//! Verifies that a node's pods still respond during its restart grace period. A few other nodes, the witnesses, ping
+//! them.
 //!
-//! Only an address that has answered a witness can count as silent for it, so policies, firewalls and NAT
-//! never end a grace. That baseline is stored in the Node, for the next leader. Witnesses are not trusted:
-//! a majority of them must agree, and their verdict starts replacement pods but stops no pod.
+//! An address counts as failed for a witness only if it responded to that witness before, so network policies,
+//! firewalls and NAT never end a grace period. That baseline is stored in the Node, for the next leader. Witnesses are
+//! not trusted: a majority must agree, and their verdict starts replacement pods but never stops a pod.
 
 #[cfg(test)]
 mod tests;
@@ -22,14 +23,14 @@ use crate::plan::mentions;
 use crate::stamp::digest;
 use crate::{Draft, State, Write};
 
-/// Witnesses that are asked in one round.
+/// The number of witnesses per round.
 const WITNESSES: usize = 4;
-/// Witnesses in a baseline, including those that have gone since.
+/// The maximum number of witnesses in a baseline, including those that are no longer available.
 const BASELINES_MAX: usize = 8;
-/// Pods that a new witness tries, and how many of those that answer it goes on pinging.
+/// How many pods a new witness pings at first, and how many of those that respond it keeps pinging.
 const PODS_TRIED: usize = 64;
 const PODS_KEPT: usize = 4;
-/// Rounds in a row without an answer that end the grace. Each waits half a second for replies.
+/// The number of consecutive failed rounds that ends the grace period. Each round waits half a second for replies.
 const FAILURE_THRESHOLD: u32 = 4;
 
 /// A set of addresses for each witness.
@@ -38,7 +39,7 @@ pub type Pings = BTreeMap<String, BTreeSet<Ipv4Addr>>;
 /// One round of probes of one node.
 #[derive(Debug)]
 pub struct ProbeRound {
-    /// What each witness is asked to ping.
+    /// The addresses that each witness must ping.
     pub requests: Pings,
     node: Object,
     probes: Probes,
@@ -47,7 +48,7 @@ pub struct ProbeRound {
     bridges: BTreeMap<String, Ipv4Addr>,
 }
 
-/// The addresses of a node.
+/// The pod range and host address of the probed node.
 #[derive(Clone, Copy, Debug)]
 struct Target {
     pods: Range,
@@ -63,7 +64,7 @@ impl Target {
         })
     }
 
-    /// The node's own address on its pod network. It answers for as long as the host is up.
+    /// The node's own address on its pod network. It responds as long as the host is up.
     fn bridge(self) -> Ipv4Addr {
         self.pods.nth(1)
     }
@@ -80,12 +81,13 @@ fn ipv4(address: IpAddr) -> Option<Ipv4Addr> {
     }
 }
 
-/// Counts the failed rounds of each node. A new leader counts from zero.
+/// Counts the consecutive failed rounds of each node. A new leader starts from zero.
 #[derive(Debug, Default)]
 pub struct GraceMonitor(BTreeMap<Arc<str>, u32>);
 
 impl GraceMonitor {
-    /// The rounds that are due, and the writes that remove the probes of nodes whose agent is back.
+    /// Returns the probe rounds to run now, and the writes that clear the probe annotations of nodes whose agent is
+    /// back.
     pub fn plan(
         &mut self,
         state: &State,
@@ -120,7 +122,8 @@ impl GraceMonitor {
         (rounds, writes)
     }
 
-    /// Takes the addresses that answered each witness. A witness that could not be asked is left out.
+    /// Evaluates a round and returns the write that updates the node's probes. `replies` holds the addresses that
+    /// responded to each witness, and omits witnesses that could not be contacted.
     pub fn conclude(&mut self, round: ProbeRound, replies: &Pings) -> Option<Write> {
         let failures = self.0.entry(round.node.key().name.clone()).or_default();
         *failures = match round.has_failed(replies) {
@@ -167,7 +170,7 @@ impl ProbeRound {
         let is_known = |witness: &str| probes.baseline.contains_key(witness);
         let others = live.iter().filter(|(witness, _)| *witness != name);
         let (known, mut new): (Vec<_>, Vec<_>) = others.partition(|(witness, _)| is_known(witness));
-        // Nodes that stop together get different witnesses.
+        // Sort by hash, so that nodes that stop together get different witnesses.
         new.sort_by_cached_key(|(witness, _)| digest([witness.as_bytes(), name.as_bytes()]));
         new.truncate(BASELINES_MAX.saturating_sub(probes.baseline.len()));
         let witnesses = known.into_iter().chain(new).take(WITNESSES);
@@ -192,7 +195,7 @@ impl ProbeRound {
         })
     }
 
-    /// Whether no pod answered anybody, and most witnesses that once reached the node have lost it.
+    /// Whether no pod responded to any witness, and most witnesses that once reached the node confirm the failure.
     fn has_failed(&self, replies: &Pings) -> bool {
         let mut answered = replies.values().flatten();
         if answered.any(|address| self.target.is_pod(*address)) {
@@ -210,7 +213,7 @@ impl ProbeRound {
         2 * votes > voters
     }
 
-    /// Whether a witness that no pod answers shows that the fault is not its own.
+    /// Whether a witness that reaches no pod has evidence that the fault is not on its own side.
     fn has_lost(
         &self,
         witness: &str,
@@ -218,7 +221,7 @@ impl ProbeRound {
         now: &BTreeSet<Ipv4Addr>,
     ) -> bool {
         if now.contains(&self.target.bridge()) {
-            // The host is up and reachable, as after Docker was stopped.
+            // The host is up and reachable but its pods are not, as after Docker was stopped.
             return before.iter().any(|one| self.target.is_pod(*one));
         }
         let mut controls = self
@@ -229,7 +232,8 @@ impl ProbeRound {
         if controls.peek().is_some() {
             return controls.any(|(_, bridge)| now.contains(bridge));
         }
-        // There is no third node to compare with: the whole host must be gone, while pings as such still work.
+        // There is no third node to compare with. Require that the whole host is unreachable while the witness can
+        // still ping itself.
         let own = self.bridges.get(witness);
         let is_gone = |host| before.contains(&host) && !now.contains(&host);
         own.is_some_and(|own| now.contains(own)) && self.target.host.is_some_and(is_gone)

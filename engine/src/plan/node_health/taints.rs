@@ -1,4 +1,4 @@
-//! The taints that stand for a node's condition or cordon. Those of users are left alone.
+//! Manages the taints that reflect a node's conditions or cordon. Never changes taints set by users.
 
 use std::time::Duration;
 
@@ -12,17 +12,17 @@ use crate::state::State;
 
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-/// The annotation of a Node that was not ready or not heard of: when that ended.
+/// The Node annotation that records when the node last recovered from being not ready or unreachable.
 const WELL_SINCE: &str = "skiff.io/well-since";
 
-/// A node that is back has to stay so for this long before others' pods are stopped in favour of its
-/// own: a loose cable comes and goes, and a program may have to get ready again.
+/// How long a recovered node must stay healthy before the replacements of its pods are deleted. The connection may be
+/// flapping, and the original pods may need time to become ready again.
 const SETTLED_AFTER: Duration = Duration::from_secs(20);
 
-/// How soon to look again at a node that is back and still has its taints.
+/// The requeue delay for a node that is back but still has its taints.
 const SOON: Duration = Duration::from_secs(1);
 
-/// Until when a node's pods may yet prove to be lost, if it was not well a moment ago.
+/// If the node has only just recovered, the time until which it is not yet considered stable.
 pub(in crate::plan) fn unsettled_until(state: &State, node: &str, now: Millis) -> Option<Millis> {
     let node = state.get(&Key::cluster(Kind::Node, node))?;
     let taints = &node.node()?.taints;
@@ -35,12 +35,12 @@ pub(in crate::plan) fn unsettled_until(state: &State, node: &str, now: Millis) -
     let value = node.to_value();
     let since = value["metadata"]["annotations"][WELL_SINCE].as_str();
     let since = Millis::parse(since?)?;
-    // A time that is still to come was written by a clock that is wrong.
+    // Ignore a timestamp in the future: it was written by a wrong clock.
     let until = since.after(SETTLED_AFTER);
     (since <= now && now < until).then_some(until)
 }
 
-/// When a node got the taint of this key, by the clock of a leader, since the agent's may be wrong.
+/// When the node got the taint with this key. The time comes from a leader's clock, because the agent's may be wrong.
 pub(super) fn added(node: &Draft, key: &str) -> Option<Millis> {
     let taints = node.value["spec"]["taints"].as_array()?;
     let found = taints
@@ -49,8 +49,8 @@ pub(super) fn added(node: &Draft, key: &str) -> Option<Millis> {
     Millis::parse(found["timeAdded"].as_str()?)
 }
 
-/// Sets the taints that a node's health and cordon call for, and removes those they no longer do.
-/// Returns since when it is not ready; none if it is, or is expected back.
+/// Updates the node's taints to match its health and cordon. Returns since when it has been not ready; `None` if it is
+/// ready or in its restart grace period.
 pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Millis> {
     let old = node.value["spec"]["taints"]
         .as_array()
@@ -76,7 +76,7 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
             (UNREACHABLE, there.collect())
         }
     };
-    // A silence need not end in `Ready`: an agent that has just started is not ready for a moment.
+    // An outage may also end in the not-ready state, because an agent that has just started is briefly not ready.
     let silence_ends =
         has(UNREACHABLE, Effect::NoExecute) && !matches!(health, Health::Silent | Health::Back);
     let stranding_ends = health == Health::Ready
@@ -111,7 +111,7 @@ pub(super) fn set(node: &mut Draft, health: Health, now: Millis) -> Option<Milli
     since
 }
 
-/// The taints that stand for a cordon and a full disk.
+/// The taints for a cordon and for disk pressure, where they apply.
 fn own(node: &Draft) -> impl Iterator<Item = (&'static str, Effect)> {
     let disk = condition::find(&node.value["status"], "DiskPressure");
     let known = [

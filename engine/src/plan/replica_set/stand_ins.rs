@@ -1,5 +1,5 @@
-//! Pods that stand in for lost ones. A pod of which nothing is heard may run on: once it is back it
-//! stays, as what ran before, and its stand-in goes.
+//! Tracks the replacements of lost pods. A pod on an unreachable node may still be running. If it comes back, the
+//! original is kept and its replacement is deleted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,23 +10,24 @@ use skiff_api::{Millis, Object};
 use crate::plan::node_health::unsettled_until;
 use crate::{Draft, State, Write};
 
-/// The annotation of a stand-in: the name of the lost pod of the same set.
+/// The annotation of a replacement pod: the name of the lost pod in the same set that it replaces.
 pub(super) const STANDS_IN_FOR: &str = "skiff.io/stands-in-for";
 
-/// The name of the pod that this one stands in for.
+/// The name of the pod that `pod` replaces.
 pub(super) fn original(pod: &Object) -> Option<Arc<str>> {
-    // Few pods have the annotation, and a search costs less than parsing.
+    // Few pods have the annotation, and a substring search is cheaper than parsing.
     str::from_utf8(pod.body()).ok()?.find(STANDS_IN_FOR)?;
     let value = pod.to_value();
     let name = value["metadata"]["annotations"][STANDS_IN_FOR].as_str();
     name.map(Into::into)
 }
 
-/// Who stands in for whom among the pods of a set. Times say nothing of it: leaders' clocks differ.
+/// Maps each pod of a set to the pod that it replaces. Creation times cannot be used for this, because leaders' clocks
+/// differ.
 pub(super) struct Chain(BTreeMap<Arc<str>, Option<Arc<str>>>);
 
 impl Chain {
-    /// The chain of these pods.
+    /// Builds the map from the pods' annotations.
     pub(super) fn of<'a>(pods: impl Iterator<Item = &'a Object>) -> Self {
         Self(
             pods.map(|pod| (pod.key().name.clone(), original(pod)))
@@ -34,20 +35,20 @@ impl Chain {
         )
     }
 
-    /// How many pods of the set there are for which this one stands in, one for the other.
+    /// How many existing pods `pod` replaces, directly or through other replacements.
     pub(super) fn length(&self, pod: &Object) -> usize {
         let next = |name: &Arc<str>| {
             let original = self.0.get(name)?.clone()?;
             self.0.contains_key(&original).then_some(original)
         };
-        // Somebody may have written a circle.
+        // Limit the length, because edited annotations could form a cycle.
         std::iter::successors(next(&pod.key().name), next)
             .take(self.0.len())
             .count()
     }
 }
 
-/// The lost pods for which none of the active ones stands in, stand-ins of others first.
+/// The lost pods that have no active replacement. Those that are themselves replacements come first.
 pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
     if lost.is_empty() {
         return Vec::new();
@@ -58,7 +59,7 @@ pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
         .filter(|pod| !taken.contains(&pod.key().name))
         .collect();
     let chain = Chain::of(lost.iter().chain(active));
-    // A lost pod and its lost stand-in are one replica: the stand-in is the vacancy.
+    // A lost pod and its lost replacement count as one replica, so it is the replacement that needs replacing.
     let covered: BTreeSet<Arc<str>> = lost.iter().filter_map(original).collect();
     vacant.sort_by_cached_key(|pod| {
         (
@@ -70,7 +71,7 @@ pub(super) fn vacancies(lost: &[Object], active: &[Object]) -> Vec<Arc<str>> {
     vacant.iter().map(|pod| pod.key().name.clone()).collect()
 }
 
-/// Makes plain replicas of the stand-ins whose originals are back, for a set that has grown and needs both.
+/// Turns replacements whose originals are back into ordinary replicas. Used when the set was scaled up and needs both.
 pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
     let is_active = |name: Arc<str>| active.iter().any(|pod| pod.key().name == name);
     let doubles = active
@@ -83,15 +84,15 @@ pub(super) fn promote(active: &[Object]) -> impl Iterator<Item = Write> {
     })
 }
 
-/// A pod that is back and its stand-in, by their places among the active ones.
+/// A recovered pod and its replacement, as indexes into the active pods.
 pub(super) struct Pair {
     pub(super) original: usize,
     pub(super) stand_in: usize,
-    /// Which of the two goes is decided then.
+    /// When to decide which of the two is deleted.
     pub(super) until: Millis,
 }
 
-/// The pairs of which the first has been back for too short a time to stop the other.
+/// The pairs whose original recovered too recently for the replacement to be deleted.
 pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Pair> {
     let places: BTreeMap<&str, usize> = active
         .iter()
@@ -111,8 +112,8 @@ pub(super) fn undecided(state: &State, active: &[Object], now: Millis) -> Vec<Pa
     active.iter().enumerate().filter_map(pair).collect()
 }
 
-/// Which of so many active pods are too many, if the first ones are to go first. A pod and its
-/// stand-in are one replica until it is decided which of them stays.
+/// The indexes of the surplus pods among `active` pods, which are sorted in deletion order. An undecided pair counts as
+/// one replica.
 pub(super) fn surplus(pairs: &[Pair], active: usize, desired: usize) -> BTreeSet<usize> {
     let replicas = active.saturating_sub(pairs.len());
     let mut excess = replicas.saturating_sub(desired);
@@ -129,7 +130,7 @@ pub(super) fn surplus(pairs: &[Pair], active: usize, desired: usize) -> BTreeSet
     chosen
 }
 
-/// Adds those that make one replica with the chosen ones.
+/// Adds to `chosen` every pod that is paired with a chosen pod, transitively.
 fn add_partners(pairs: &[Pair], chosen: &mut BTreeSet<usize>) {
     loop {
         let before = chosen.len();

@@ -1,5 +1,5 @@
-//! Which pods of a set go first when there are too many: Kubernetes' order, but for stand-ins, which
-//! go before those that ran before them.
+//! The order in which a set's surplus pods are deleted. It follows Kubernetes, except that replacement pods are deleted
+//! before the pods they replace.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,18 +11,18 @@ use super::super::controller_key;
 use super::stand_ins::Chain;
 use crate::state::State;
 
-/// A pod's place in the queue; the smallest goes first.
+/// A pod's sort key for deletion; the smallest is deleted first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     assigned: bool,
     phase: u8,
     ready: bool,
-    /// How many pods that are there it stands in for, one for the other: the last of them goes first.
+    /// The length of the pod's replacement chain. The pod at the end of a chain is deleted first.
     stands_in: std::cmp::Reverse<usize>,
     cost: i64,
-    /// The fuller its node is of sisters, the sooner it goes.
+    /// The number of related pods on the same node. Pods on more crowded nodes are deleted first.
     sisters: std::cmp::Reverse<usize>,
-    /// The shorter it has been ready, the sooner it goes.
+    /// Pods that became ready more recently are deleted first.
     ready_since: std::cmp::Reverse<Option<Millis>>,
     restarts: std::cmp::Reverse<i64>,
     created: std::cmp::Reverse<Millis>,
@@ -36,7 +36,7 @@ pub(super) fn sort(state: &State, set: &Object, pods: &mut [Object], lost: &[Obj
     pods.sort_by_cached_key(|pod| rank(pod, &sisters, &chain));
 }
 
-/// How many active pods of the set, and of the other sets of its Deployment, each node has.
+/// The number of active pods on each node, counting this set and the other ReplicaSets of its Deployment.
 fn sisters(state: &State, set: &Object) -> BTreeMap<Arc<str>, usize> {
     let deployment = controller_key(set, Kind::Deployment).and(set.meta().controller());
     let sets: Vec<&Object> = deployment.map_or_else(

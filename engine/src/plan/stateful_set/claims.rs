@@ -1,5 +1,5 @@
-//! The claims of a StatefulSet's pods: made of `volumeClaimTemplates`, and owned as
-//! `persistentVolumeClaimRetentionPolicy` says. The garbage collector deletes them with their owner.
+//! The claims of a StatefulSet's pods. They are created from `volumeClaimTemplates`, and get owner references according
+//! to `persistentVolumeClaimRetentionPolicy`. The garbage collector deletes them with their owner.
 
 use serde_json::{Value, json};
 use skiff_api::json::{entries, items, name, namespace, text};
@@ -11,8 +11,8 @@ use crate::{Draft, State, kinds, volume};
 
 const CLAIM: Kind = Kind::PersistentVolumeClaim;
 
-/// Gives a new pod its volumes, and creates and returns the claims that are missing. With `None` the pod
-/// has to wait.
+/// Adds the claims' volumes to a new pod, and creates and returns the missing claims. Returns `None` if the pod must
+/// wait.
 pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Object>> {
     let mut made = Vec::new();
     for template in items(set.spec, "/volumeClaimTemplates") {
@@ -48,7 +48,7 @@ pub(super) fn provide(set: &mut Workload<'_>, pod: &mut Value) -> Option<Vec<Obj
     Some(made)
 }
 
-/// Gives each claim the owner that the policy asks for. Returns whether all had it already.
+/// Sets each claim's owner according to the retention policy. Returns `true` if no claim needed a change.
 pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool {
     let policy = &set.spec["persistentVolumeClaimRetentionPolicy"];
     let (key, before) = (set.owner.key(), set.plan.writes.len());
@@ -65,7 +65,7 @@ pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool
                 .filter(|_| goes_with_pod)
                 .or((policy["whenDeleted"] == "Delete").then_some(set.owner));
             let had = claim.meta().controller().map(|owner| &owner.uid);
-            // A claim that no pod of the set uses is not taken over: its name may be a coincidence.
+            // Do not adopt a claim that no pod of the set uses: its name may match by coincidence.
             let is_ours = had.map_or(pod.is_some(), |uid| {
                 pod.into_iter()
                     .chain([set.owner])
@@ -81,7 +81,8 @@ pub(super) fn have_owners(set: &mut Workload<'_>, members: &Members<'_>) -> bool
     set.plan.writes.len() == before
 }
 
-/// Whether a successor of a new pod could run on another node. Fencing any other pod would stop it for nothing.
+/// Whether a replacement for this new pod could run on another node. Only such pods are fenced: stopping any other pod
+/// would gain nothing.
 pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
     let is_pinned = |volume: &Value| {
         let key = Key::new(
@@ -92,7 +93,7 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
         let claim = state
             .get(&key)
             .or_else(|| made.iter().find(|claim| *claim.key() == key));
-        // Elsewhere a path of the host has other data, or none.
+        // A host path pins the pod, because on another node it holds different data or none.
         volume["hostPath"].is_object()
             || (!key.name.is_empty()
                 && claim.is_none_or(|claim| is_local(state, &claim.to_value())))
@@ -103,7 +104,7 @@ pub(super) fn can_move(state: &State, pod: &Value, made: &[Object]) -> bool {
         && !items(pod, "/spec/volumes").iter().any(is_pinned)
 }
 
-/// Whether a claim's data is on one node, or may come to be.
+/// Whether a claim's data is, or may end up, local to one node.
 fn is_local(state: &State, claim: &Value) -> bool {
     let is_on_node = |volume: &Value| {
         volume["spec"]["nodeAffinity"].is_object() || volume["spec"]["hostPath"].is_object()
@@ -118,7 +119,7 @@ fn is_local(state: &State, claim: &Value) -> bool {
     if class["provisioner"] == volume::LOCAL || class["provisioner"] == skiff_api::volume::DOCKER {
         return class["parameters"]["scope"] != "global";
     }
-    // Others make its volume. Those of its class that there are tell what to expect.
+    // The volume will be provisioned externally. Infer its type from the existing volumes of the same class.
     let name = |of: &Value| text(of, "/spec/storageClassName").to_owned();
     let volumes = state
         .list(Kind::PersistentVolume, None)

@@ -1,5 +1,5 @@
-//! Chooses the volume of an unbound claim: the one that it names, one that is reserved for it, the smallest
-//! that fits, or a new one.
+//! Chooses a volume for an unbound claim, in this order: the volume that the claim names, one reserved for it, the
+//! smallest that fits, or a new one.
 
 use serde_json::{Value, json};
 use skiff_api::json::{self, annotation, items, text};
@@ -13,7 +13,7 @@ use crate::volume::{
 };
 use crate::{Draft, Stamper, State};
 
-/// Annotation of a claim: the provisioner that is to make its volume. External provisioners wait for it.
+/// Claim annotation: the provisioner that should create its volume. External provisioners watch for it.
 const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 
 pub(super) fn volume(
@@ -22,7 +22,7 @@ pub(super) fn volume(
     stamper: &mut Stamper,
 ) -> Result<Draft, Trouble> {
     let spec = &draft.value["spec"];
-    // Claims made of templates have not passed admission.
+    // Check here too, because claims created from templates bypass admission.
     if spec["volumeMode"] != "Filesystem"
         || !spec["dataSource"].is_null()
         || !spec["dataSourceRef"].is_null()
@@ -77,7 +77,7 @@ fn named(state: &State, claim: &Value, key: &Key) -> Result<Draft, Trouble> {
     misfit(claim, &found.value).map_or(Ok(found), |why| Err(refuse(why)))
 }
 
-/// The node of the claim's pod, or else the one that the scheduler has selected.
+/// The node of a pod that uses the claim, or else the node that the scheduler selected.
 fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
     let key = json::key(Kind::PersistentVolumeClaim, &claim.value);
     let selected = annotation(&claim.value, SELECTED_NODE);
@@ -92,7 +92,7 @@ fn select_node<'a>(state: &'a State, claim: &mut Draft) -> Option<&'a Object> {
     node
 }
 
-/// The best volume that exists, and whether it is reserved for the claim.
+/// The best existing volume, and whether it is reserved for the claim.
 fn existing<'a>(
     state: &'a State,
     claim: &Value,
@@ -124,7 +124,7 @@ fn existing<'a>(
     best.map(|(one, is_reserved, _)| (one, is_reserved))
 }
 
-/// Why a claim cannot have a volume.
+/// Why a claim cannot be bound to a volume; `None` if it can.
 fn misfit(claim: &Value, volume: &Value) -> Option<&'static str> {
     let (reserved, uid) = (
         volume::claim_ref(volume),
@@ -147,7 +147,7 @@ fn misfit(claim: &Value, volume: &Value) -> Option<&'static str> {
         ),
         (
             class.is_some_and(|class| class != text(volume, "/spec/storageClassName")),
-            "is of another class",
+            "has a different storage class",
         ),
         (
             volume::capacity(volume) < volume::request(claim),
@@ -157,7 +157,7 @@ fn misfit(claim: &Value, volume: &Value) -> Option<&'static str> {
             !items(claim, "/spec/accessModes")
                 .iter()
                 .all(|mode| modes.contains(mode)),
-            "lacks an access mode",
+            "lacks a requested access mode",
         ),
     ];
     checks
@@ -165,7 +165,7 @@ fn misfit(claim: &Value, volume: &Value) -> Option<&'static str> {
         .find_map(|(fails, why)| fails.then_some(why))
 }
 
-/// A new volume. Its node makes the directory, or has Docker make the volume, when the first pod starts.
+/// Creates the object of a new volume. The node creates the directory or Docker volume when the first pod starts.
 fn provision(
     state: &State,
     claim: &Value,
@@ -191,14 +191,14 @@ fn provision(
                 .map(|node| format!(" on node {node}"))
                 .unwrap_or_default();
             let why = format!(
-                "no persistent volume fits{place}; waiting for one from an administrator or from {other}"
+                "no persistent volume fits{place}; waiting for an administrator or {other} to create one"
             );
             return Err(("ExternalProvisioning", why));
         }
     };
     if !claim["spec"]["selector"].is_null() {
         return Err(failed(
-            "no persistent volume fits, and none is made for a claim with a selector",
+            "no persistent volume fits, and claims with a selector are not provisioned dynamically",
         ));
     }
     if state

@@ -1,7 +1,7 @@
-//! Pods made of a workload's template, and their admission.
+//! Builds pods from a workload's template and runs admission on them.
 //!
-//! A generated name follows from the workload and the pods that were seen. A plan that runs twice on the
-//! same sight, on whatever server, proposes the same pods and not twice as many.
+//! Generated names are derived from the workload and its existing pods. Two passes over the same state, on any server,
+//! therefore propose the same pods and cannot create duplicates.
 
 use serde_json::Value;
 use skiff_api::{Key, Kind, Object, Status, json};
@@ -12,10 +12,10 @@ use crate::quota::Quotas;
 use crate::stamp::digest;
 use crate::{Draft, Stamper, State, Write, pod_security, priority, service_account};
 
-/// With five letters behind it, the longest name that can be a pod's host name.
+/// The maximum length of a name prefix, so that the name with its five-letter suffix is a valid host name.
 const PREFIX_MAX: usize = 58;
 
-/// What draws the names of the next pods of a workload that has these.
+/// The name generator for a workload's next pods, seeded from the workload and its existing pods.
 pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
     let revision = owner.revision().0.to_le_bytes();
     let uids = seen.iter().map(|pod| pod.meta().uid.as_str().as_bytes());
@@ -26,7 +26,7 @@ pub(super) fn names(owner: &Object, seen: &[&Object]) -> Stamper {
 }
 
 impl Workload<'_> {
-    /// A pod of the current template, named after the workload, an `infix` and five letters.
+    /// A pod from the current template. Its name is the workload's name, `infix` and five generated letters.
     pub(in crate::plan) fn next_pod(&mut self, infix: &str) -> Draft {
         let owner = self.owner.key();
         let base = format!("{}-", owner.name);
@@ -47,7 +47,7 @@ impl Workload<'_> {
         }
     }
 
-    /// A pod of a template.
+    /// A pod with the given template and name, owned by the workload.
     pub(in crate::plan) fn pod(&mut self, template: &Value, name: &str) -> Draft {
         let mut pod = Draft::new(Kind::Pod, &self.owner.key().namespace, name, self.stamper)
             .owned_by(self.owner)
@@ -56,7 +56,7 @@ impl Workload<'_> {
         pod
     }
 
-    /// Admits and creates a pod or a claim. With `None` no more can be created in this pass.
+    /// Admits and creates a pod or a claim. `None` means that nothing more can be created in this pass.
     pub(in crate::plan) fn create(&mut self, draft: Draft) -> Option<Object> {
         if !self.has_room(self.created.len()) {
             return None;
@@ -69,14 +69,15 @@ impl Workload<'_> {
         Some(object)
     }
 
-    /// Says in the status why a pod cannot be made.
+    /// Records why a pod cannot be created, for the `ReplicaFailure` condition.
     pub(in crate::plan) fn refuse(&mut self, why: String) {
         self.refusal.get_or_insert(why);
     }
 
     fn admit(&mut self, mut draft: Draft) -> Result<Object, String> {
         let (state, namespace) = (self.state, &self.owner.key().namespace);
-        // The same words for each pod: the condition is written once.
+        // Use `generateName` in messages, so that they are the same for every pod and the condition is written only
+        // once.
         let generated = draft.value["metadata"]["generateName"].as_str();
         let name = generated.unwrap_or(json::name(&draft.value)).to_owned();
         let forbidden = |kind, why: String| Status::forbidden(kind, &name, &why).message;
@@ -102,7 +103,7 @@ impl Workload<'_> {
         if object.kind() == Kind::Pod && !self.selector.matches(&object.meta().labels) {
             return Err(forbidden(
                 Kind::Pod,
-                "`selector` does not match the labels that it gets".into(),
+                "`selector` does not match the pod's labels".into(),
             ));
         }
         let quotas = self
@@ -115,7 +116,7 @@ impl Workload<'_> {
     }
 }
 
-/// A pod of a node that does not exist would be collected and made again without end.
+/// Rejects a pod whose `nodeName` does not exist. It would be garbage-collected and recreated endlessly.
 fn missing_node(state: &State, pod: &Value) -> Option<String> {
     let node = Key::cluster(Kind::Node, json::text(pod, "/spec/nodeName"));
     (!node.name.is_empty() && state.get(&node).is_none())

@@ -1,7 +1,7 @@
-//! Rolls a workload when a ConfigMap or a Secret of its pods changes, if it has the annotation [`RELOAD`].
+//! Rolls out a workload with the [`RELOAD`] annotation when a ConfigMap or Secret that its pods use changes.
 //!
-//! Pods read immutable copies. An annotation of the template names them, so new content is a new
-//! revision, and an old revision has its old content.
+//! The pods read immutable copies, which are named in an annotation of the template. New content therefore creates a
+//! new revision, and old revisions keep their old content.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::{Change, Draft, Expect, Stamper, State, Write, references::config_ref
 
 /// The annotation of a template: a JSON map from `ConfigMap/NAME` or `Secret/NAME` to the name of the copy.
 const COPIES: &str = "skiff.io/config-copies";
-/// The annotations of a copy: its original, and the revision at which that last got this content.
+/// The annotations of a copy: the name of the original, and the revision at which this content last became current.
 const ORIGINAL: &str = "skiff.io/copy-of";
 const TAKEN: &str = "skiff.io/copied-at";
 const CONTENT: [&str; 2] = ["data", "binaryData"];
@@ -30,7 +30,7 @@ fn copies(template: &Value) -> Copies {
     serde_json::from_str(json::annotation(template, COPIES)).unwrap_or_default()
 }
 
-/// Makes a new pod read the copies that its template names.
+/// Points a new pod's ConfigMap and Secret references at the copies that its template names.
 pub(super) fn use_copies(pod: &mut Value) {
     let copies = copies(pod);
     if copies.is_empty() {
@@ -44,7 +44,7 @@ pub(super) fn use_copies(pod: &mut Value) {
     }
 }
 
-/// The workloads of a kind that a changed ConfigMap or Secret may roll.
+/// The workloads of `kind` that may need a rollout after a ConfigMap or Secret has changed.
 pub(in crate::plan) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<Key> {
     let key = change.key();
     let all = state.list(kind, Some(&key.namespace));
@@ -53,7 +53,7 @@ pub(in crate::plan) fn wakes(state: &State, change: &Change, kind: Kind) -> Vec<
         .collect()
 }
 
-/// The group of writes that brings a workload's copies up to date; `None` if they are.
+/// The atomic write that updates a workload's copies; `None` if they are up to date.
 pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper) -> Option<Write> {
     let namespace = &owner.key().namespace;
     let is_concerned = mentions(owner, RELOAD) || mentions(owner, COPIES);
@@ -77,9 +77,9 @@ pub(in crate::plan) fn plan(state: &State, owner: &Object, stamper: &mut Stamper
         if let Some(original) = state.get(&key).filter(|one| !is_authority(one)) {
             let (name, write) = copy(state, owner, original, stamper);
             match write {
-                // Without news the template keeps its copy: it may have been rolled back.
+                // The original is unchanged, so keep the template's copy: the workload may have been rolled back.
                 None => drop(chosen.get_or_insert_with(|| name.clone())),
-                // The next pass makes the others.
+                // Size limit reached. The next pass creates the remaining copies.
                 Some(_) if writes.iter().map(Write::size).sum::<usize>() > BURST_BYTES => {}
                 Some(write) => match pay(&mut quotas, &write) {
                     Ok(()) => {
@@ -112,12 +112,12 @@ fn name_copies(template: &mut Value, copies: &Copies) {
     }
 }
 
-/// Whether a Secret is the cluster's CA. No node may read that, under any name.
+/// Whether a Secret holds the cluster's CA. It is never copied, because nodes must not be able to read it.
 fn is_authority(original: &Object) -> bool {
     original.kind() == Kind::Secret && original.to_value()["type"] == "skiff.io/ca"
 }
 
-/// Takes the room of a new copy.
+/// Charges the quotas for a write that creates a copy.
 fn pay(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
     match write {
         Write::Put {
@@ -128,7 +128,7 @@ fn pay(quotas: &mut Quotas, write: &Write) -> Result<(), String> {
     }
 }
 
-/// Says once that a copy has no room. The workload goes on with what it has.
+/// Records an Event, once, that a copy exceeds a quota. The workload keeps its current configuration.
 fn complain(
     state: &State,
     owner: &Object,
@@ -140,7 +140,7 @@ fn complain(
         about: owner,
         severity: Severity::Warning,
         reason: "FailedReload",
-        message: &format!("No copy of {label} can be made: {why}"),
+        message: &format!("Cannot create a copy of {label}: {why}"),
         source: &super::source(owner.kind()),
     };
     event::last_recorded(state, &note)
@@ -148,7 +148,7 @@ fn complain(
         .then(|| event::record(state, &note, stamper))
 }
 
-/// The name of the copy of an object's content, and the write that makes it the newest copy.
+/// The name of the copy that holds the original's current content, and the write that creates it or marks it as newest.
 fn copy(
     state: &State,
     owner: &Object,
@@ -160,7 +160,7 @@ fn copy(
     let mut known: Vec<_> = owned
         .filter(|(_, copy)| json::annotation(copy, ORIGINAL) == &*key.name)
         .collect();
-    // Only a client can have written a revision that has not come.
+    // Ignore a revision in the future, which only a client could have written.
     let taken_at = |copy: &Value| {
         json::annotation(copy, TAKEN)
             .parse::<u64>()
@@ -178,7 +178,7 @@ fn copy(
         }
         Some(place) => Draft::of(known[place].0),
         None => {
-            // A hash of the content would tell of a Secret to whoever reads the pod.
+            // Do not hash the content: the name would leak information about a Secret to anyone who can read the pod.
             let hash = digest([
                 owner.meta().uid.as_str().as_bytes(),
                 key.name.as_bytes(),
@@ -198,7 +198,7 @@ fn copy(
     (json::name(&draft.value).to_owned(), draft.write())
 }
 
-/// The copies that neither the workload nor one of its revisions names.
+/// The copies that neither the workload nor any of its revisions refers to.
 fn unused<'a>(state: &'a State, owner: &'a Object) -> impl Iterator<Item = &'a Object> {
     let of = move |kinds: [Kind; 2]| {
         kinds

@@ -1,5 +1,5 @@
-//! The templates that a StatefulSet or a DaemonSet has had, as ControllerRevisions. `kubectl rollout undo`
-//! sends the `data` of one as a strategic merge patch.
+//! The template history of a StatefulSet or DaemonSet, stored as ControllerRevisions. `kubectl rollout undo` sends a
+//! revision's `data` as a strategic merge patch.
 
 use serde_json::{Value, json};
 use skiff_api::{Key, Kind, Object, json::name};
@@ -8,14 +8,14 @@ use super::{Workload, template};
 use crate::admit::map;
 use crate::{Draft, Write, kinds};
 
-/// The label of a pod that names its revision.
+/// The pod label that identifies the pod's revision.
 pub(in crate::plan) const LABEL: &str = "controller-revision-hash";
 const CHANGE_CAUSE: &str = "kubernetes.io/change-cause";
 
-/// One template of a workload.
+/// One revision of a workload's pod template.
 #[derive(Clone)]
 pub(in crate::plan) struct Revision {
-    /// What its pods have in [`LABEL`]: its name with a StatefulSet, its hash with a DaemonSet.
+    /// The value of [`LABEL`] on the revision's pods: its name for a StatefulSet, and its hash for a DaemonSet.
     pub(in crate::plan) label: String,
     pub(in crate::plan) template: Value,
     number: i64,
@@ -40,14 +40,14 @@ impl Revision {
         }
     }
 
-    /// Whether a pod was made of it.
+    /// Whether the pod was created from this revision.
     pub(in crate::plan) fn has(&self, pod: &Object) -> bool {
         pod.meta().labels.get(LABEL) == Some(&self.label)
     }
 }
 
-/// Makes the workload's template its latest revision, and removes unused ones beyond
-/// `revisionHistoryLimit`. Returns the latest, and the one that `status.currentRevision` names.
+/// Records the workload's template as its latest revision, and deletes unused revisions beyond `revisionHistoryLimit`.
+/// Returns the latest revision and the one that `status.currentRevision` names.
 pub(in crate::plan) fn sync(
     set: &mut Workload<'_>,
     pods: &[&Object],
@@ -70,7 +70,7 @@ pub(in crate::plan) fn sync(
     let current = old
         .iter()
         .position(|one| set.draft.value["status"]["currentRevision"] == one.label);
-    // Nothing has checked the `data` of a revision that a client wrote.
+    // Validate the template, because the `data` of a client-written revision is not checked at admission.
     let current = current.map(|place| old.remove(place)).filter(|one| {
         let mut template = one.template.clone();
         kinds::mount_claims(set.spec, &mut template, "0");

@@ -1,16 +1,16 @@
-//! The identity of a pod template: its hash, and whether two are the same.
+//! Hashes and compares pod templates.
 
 use serde_json::Value;
 use skiff_api::Kind;
 
 use crate::stamp::{digest, letters};
 
-/// The label that tells the pods of one template from those of the next.
+/// The label that distinguishes the pods of different templates.
 pub(in crate::plan) const HASH_LABEL: &str = "pod-template-hash";
-/// Letters of a hash, as many as Kubernetes writes.
+/// The length of a template hash, as in Kubernetes.
 const HASH_LETTERS: usize = 10;
 
-/// The name suffix of a template's ReplicaSet or ControllerRevision. Another `collisions` gives another one.
+/// The name suffix of a template's ReplicaSet or ControllerRevision. Each value of `collisions` gives a different hash.
 pub(in crate::plan) fn hash(template: &Value, collisions: i64) -> String {
     let text = canonical(template).to_string();
     letters(
@@ -19,17 +19,17 @@ pub(in crate::plan) fn hash(template: &Value, collisions: i64) -> String {
     )
 }
 
-/// Whether two templates make the same pods, the hash label aside.
+/// Whether two templates are equivalent, ignoring the hash label.
 pub(in crate::plan) fn same(one: &Value, other: &Value) -> bool {
     canonical(one) == canonical(other)
 }
 
-/// The template without the hash label, in the form in which templates are kept, and without what says nothing:
-/// nulls, empty maps and lists. An older one is the same as what a client in Go makes of it.
+/// Normalizes a template for comparison: conforms it to the schema, and drops the hash label, nulls, and empty maps and
+/// lists. So a template stored by an older version equals its round trip through a Go client.
 fn canonical(template: &Value) -> Value {
     let mut template = template.clone();
     let (_, spec) = Kind::Deployment.schema().below("spec");
-    // Its types were checked when it was written.
+    // Ignore the result: the types were checked when the template was written.
     drop(spec.below("template").1.conform(&mut template));
     if let Some(labels) = template
         .pointer_mut("/metadata/labels")

@@ -159,12 +159,12 @@ fn what_cannot_work_is_refused() {
         (
             Kind::StatefulSet,
             without("controller-revision-hash"),
-            "sets the label",
+            "must not use the label",
         ),
         (
             Kind::Deployment,
             without("pod-template-hash"),
-            "sets the label",
+            "must not use the label",
         ),
         (
             Kind::DaemonSet,

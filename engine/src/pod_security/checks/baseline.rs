@@ -1,4 +1,4 @@
-//! The controls of the level baseline: nothing that is known to give a pod its host.
+//! The controls of the `baseline` level, which blocks known privilege escalations.
 
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ pub(super) fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     Some(Violation::new("non-default capabilities", detail))
 }
 
-/// Who adds other capabilities than these.
+/// Describes the containers that add capabilities outside `allowed`, if there are any.
 pub(super) fn added_capabilities(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
     let found = pod.containers(|container| {
         let added = words(&container["securityContext"]["capabilities"]["add"]);
@@ -161,7 +161,7 @@ pub(super) fn se_linux(pod: &Pod<'_>) -> Option<Violation> {
     })
 }
 
-/// Profiles that are no protection.
+/// Rejects seccomp profile types other than `RuntimeDefault` and `Localhost`.
 pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
     let found = pod.contexts(|context| {
         let profile = &context["seccompProfile"]["type"];
@@ -173,7 +173,7 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub(super) fn sysctls(pod: &Pod<'_>) -> Option<Violation> {
-    /// Those that are a pod's own, and the version that allowed each.
+    /// The safe (pod-isolated) sysctls, each with the minor version that first allowed it.
     const SAFE: [(&str, u16); 14] = [
         ("kernel.shm_rmid_forced", 0),
         ("net.ipv4.ip_local_port_range", 0),
@@ -207,7 +207,7 @@ pub(super) fn host_process(pod: &Pod<'_>) -> Option<Violation> {
     })
 }
 
-/// The value, if it is that one.
+/// Returns the value as a finding if it equals `bad`.
 pub(super) fn is(value: &Value, bad: impl Into<Value>) -> Vec<String> {
     let is_bad = *value == bad.into();
     is_bad.then(|| value.to_string()).into_iter().collect()

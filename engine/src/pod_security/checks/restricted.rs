@@ -1,4 +1,4 @@
-//! The controls that the level restricted has beyond baseline: what a hardened pod must say.
+//! The controls that the `restricted` level adds to `baseline`.
 
 use super::Violation;
 use super::baseline::{self, is};
@@ -98,13 +98,13 @@ pub(super) fn seccomp(pod: &Pod<'_>) -> Option<Violation> {
     })
 }
 
-/// The containers for which neither they nor the pod have a setting.
+/// The containers for which `setting` is in neither their own nor the pod's security context.
 fn without<'a>(pod: &Pod<'a>, setting: &str) -> Found<'a> {
     let of_pod = !pod.spec["securityContext"][setting].is_null();
     pod.containers(|one| missing(of_pod || !one["securityContext"][setting].is_null()))
 }
 
-/// Something to name a container for, unless it has what it must have.
+/// Returns an empty-string finding, which flags the container, unless `has` is true.
 fn missing(has: bool) -> Vec<String> {
     if has { Vec::new() } else { vec![String::new()] }
 }

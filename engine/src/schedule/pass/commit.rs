@@ -1,4 +1,4 @@
-//! Turns what a pass has tried into decisions, or takes it back.
+//! Commits a pass's tentative placements and preemptions as decisions, or rolls them back.
 
 use std::collections::BTreeSet;
 
@@ -10,11 +10,11 @@ use crate::schedule::node::{Presence, Slot};
 use crate::schedule::preempt::Preemption;
 use crate::schedule::writes;
 
-/// The bytes of one group of writes. The store refuses a whole command for a write over 5 MiB.
+/// Size limit of one write group. The store rejects the whole command if one write exceeds 5 MiB.
 const GROUP_BYTES_MAX: usize = 4 << 20;
 const TOO_LARGE: &str = "the objects that must be written together for this pod exceed 4 MiB";
 
-/// Members that are bound at once, unless their gang needs more. The next pass binds the rest.
+/// Gang members bound in one write group, unless the gang needs more. The next pass binds the rest.
 const TOGETHER: usize = 128;
 
 impl Pass<'_> {
@@ -58,14 +58,15 @@ impl Pass<'_> {
             .unconfirmed
             .extend(pods.map(|pod| pod.key().clone()));
         self.cluster.queue.wake_dependents();
-        // A second write to a claim would conflict. Such pods keep their room, and the next pass binds them.
+        // A second write to the same claim would conflict. Such pods keep their reservation, and the next pass binds
+        // them.
         if self.selected.is_disjoint(&claims) {
             self.selected.extend(claims);
             self.decisions.others.extend(group);
         }
     }
 
-    /// Holds room for pods. Their nominations and the evictions are one group of writes.
+    /// Reserves resources for the nominated pods, and writes their nominations and the evictions as one atomic group.
     pub(super) fn nominate(&mut self, nominations: Vec<Nomination>, preemption: Preemption<'_>) {
         let Preemption {
             budgets, victims, ..
@@ -76,7 +77,7 @@ impl Pass<'_> {
         let (state, mut writes) = (self.snapshot.state, Vec::new());
         for Nomination { pod, slot, why } in &nominations {
             let node = &self.cluster.node(*slot).name;
-            let why = format!("{why} Waiting for pods of a lower priority to end.");
+            let why = format!("{why} Waiting for lower-priority pods to terminate.");
             let told = writes::refuse(state, &pod.object, &why, Some(node), self.stamper);
             if told.is_empty() && !victims.is_empty() {
                 writes.push(Write::unchanged(&pod.object));
@@ -84,7 +85,7 @@ impl Pass<'_> {
             writes.extend(told);
         }
         for (victim, slot) in &victims {
-            // The uid tells nothing about another namespace.
+            // Identify the preemptor by UID, which reveals nothing about another namespace.
             let by = nominations.iter().find(|one| one.slot == *slot);
             let by = by.map_or("", |one| one.pod.object.meta().uid.as_str());
             let message = format!(
@@ -124,7 +125,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Takes a preemption back, and refuses its pods for their own reasons or for the one given.
+    /// Rolls back a preemption and reports its pods as unschedulable, with `why` or else their own reasons.
     pub(super) fn withdraw(
         &mut self,
         nominations: &[Nomination],
@@ -139,7 +140,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Parks pods without any room, and says why.
+    /// Reports pods as unschedulable, releases their reservations and parks them.
     pub(super) fn refuse<'p>(&mut self, pods: impl IntoIterator<Item = &'p Pod>, why: &str) {
         for pod in pods {
             let told = writes::refuse(self.snapshot.state, &pod.object, why, None, self.stamper);
@@ -149,7 +150,7 @@ impl Pass<'_> {
         }
     }
 
-    /// Says in a PodGroup's status why it waits.
+    /// Reports in a PodGroup's status why it is unschedulable.
     pub(super) fn report(&mut self, gang: &Gang<'_>, why: &str) {
         let told = gang.unschedulable(why, self.stamper.at());
         self.decisions.others.extend(told);

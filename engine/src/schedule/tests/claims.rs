@@ -28,7 +28,7 @@ b claim=missing                     | b→?       | not found
 b claim=plain                       | b→?       | is not bound yet
 b claim=bound                       | b→n2      |
 b claim=bound h=1                   | b→?       | PersistentVolume's node affinity
-b claim=orphan                      | b→?       | whose node is gone (9)
+b claim=orphan                      | b→?       | whose node no longer exists (9)
 a claim=once, b claim=once          | a→n1 b→n1 |
 a claim=once h=1, b claim=once h=2  | a→n1 b→?  | in use on another node
 a claim=many, b claim=many          | a→n1 b→n2 |

@@ -82,7 +82,7 @@ fn a_gang_that_loses_a_member_before_the_write_is_not_bound() {
     world.remove("b");
     world.apply(writes);
     assert_eq!(world.settle(), "a→?");
-    world.assert_says(Kind::PodGroup, "g", "waits for more");
+    world.assert_says(Kind::PodGroup, "g", "not enough have been created");
     world.put(pod("c cpu=4 group=g"));
     assert_eq!(world.settle(), "a→n1 c→n2");
     world.assert_says(Kind::PodGroup, "g", "True");

@@ -1,4 +1,4 @@
-//! Why a try failed, and who is to blame: the endpoint, the client, or nobody.
+//! Classifies a failed attempt, and decides whether it counts against the endpoint.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,12 +10,12 @@ use crate::body::{Payload, Progress};
 use crate::proxy::Refusal;
 use crate::upstream::Unsent;
 
-/// One try that failed.
+/// A failed attempt.
 pub(super) struct Failed {
     pub(super) failure: Failure,
     /// The request, if nothing of it was sent.
     pub(super) request: Option<Request<Payload>>,
-    /// Whether the endpoint is to blame.
+    /// Whether the failure counts toward ejecting the endpoint.
     pub(super) is_its_fault: bool,
 }
 
@@ -32,7 +32,7 @@ pub(super) fn not_connected(
     }
 }
 
-/// The endpoint ceased to be one while it was connected to.
+/// The endpoint was removed while the gateway was connecting to it.
 pub(super) fn too_late(request: Request<Payload>) -> Failed {
     Failed {
         failure: Failure::Connect,
@@ -42,16 +42,17 @@ pub(super) fn too_late(request: Request<Payload>) -> Failed {
 }
 
 pub(super) fn failed(unsent: Unsent, is_kept: bool, progress: Option<&Progress>) -> Failed {
-    tracing::debug!(error = %unsent.error, "an endpoint did not answer");
+    tracing::debug!(error = %unsent.error, "request to an endpoint failed");
     let request = unsent.request.map(|request| *request);
     let failure = match (&request, is_kept) {
-        // Closed just now: nothing went out, so that any method may go another way.
+        // The connection closed before anything was sent, so a retry is safe for any method.
         (Some(_), _) => Failure::Connect,
         (None, true) => Failure::Stale,
         (None, false) => Failure::Broken,
     };
     let by_client = progress.and_then(fault_of_client).is_some();
-    // It may close a kept connection at any time; but it has to be there.
+    // An endpoint may close a pooled connection at any time. Only a TCP timeout on such a connection counts against
+    // it.
     let is_at_fault = !is_kept || is_silent(&unsent.error);
     Failed {
         failure,
@@ -60,7 +61,7 @@ pub(super) fn failed(unsent: Unsent, is_kept: bool, progress: Option<&Progress>)
     }
 }
 
-/// Whether a host did not even acknowledge what was sent to it.
+/// Whether the error is a TCP timeout: the host did not acknowledge the data sent to it.
 fn is_silent(error: &hyper::Error) -> bool {
     let mut source = std::error::Error::source(error);
     while let Some(error) = source {
@@ -72,7 +73,7 @@ fn is_silent(error: &hyper::Error) -> bool {
     false
 }
 
-/// What the client did wrong with the request's body.
+/// The error response to send if the client's request body was too large or incomplete.
 pub(super) fn fault_of_client(progress: &Progress) -> Option<Refusal> {
     if progress.is_too_large() {
         return Some(Refusal::TooLarge);

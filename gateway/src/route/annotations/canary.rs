@@ -1,4 +1,4 @@
-//! The annotations that are about a canary: `gateway.skiff.io/canary-…`.
+//! Parses the canary annotations, `gateway.skiff.io/canary-…`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use skiff_network::ServiceKey;
 use super::{number, yes};
 use crate::route::{Backend, Canary, PortRef};
 
-/// What was found so far.
+/// The canary annotations parsed so far.
 #[derive(Default)]
 pub(super) struct Parts {
     service: Option<String>,
@@ -20,21 +20,21 @@ pub(super) struct Parts {
 }
 
 impl Parts {
-    /// Takes one of them, named without what is the same for all.
+    /// Applies one annotation. `name` is the part after `canary-`.
     pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "service" => self.service = Some(value.to_owned()),
             "weight" => self.weight_percent = number(value, 100)?,
             "header" => {
-                let name = value.parse().map_err(|_| "is not a header's name")?;
+                let name = value.parse().map_err(|_| "is not a valid header name")?;
                 self.header = Some(name);
             }
             "header-value" => self.header_value = Some(value.to_owned()),
             "auto" => self.judges_itself = yes(value)?,
-            // The servers write it, for people.
+            // Written by the servers, for information only.
             "status" => {}
             name => {
-                // Who reads the settings reads all of them at once; here they are only checked.
+                // Only validate the `auto-…` settings here. `Auto::read` parses them all together.
                 let setting = name.strip_prefix("auto-").unwrap_or_default();
                 Settings::default().set(setting, value)?;
             }
@@ -42,7 +42,8 @@ impl Parts {
         Ok(())
     }
 
-    /// `NAME[:PORT]` where the Ingress leads to one service, else `STABLE=NAME[:PORT],…`.
+    /// Returns the canary of each stable backend. `canary-service` is `NAME[:PORT]` if the Ingress has one service,
+    /// otherwise `STABLE=NAME[:PORT],…`.
     pub(super) fn finish(
         self,
         namespace: &str,
@@ -51,7 +52,7 @@ impl Parts {
     ) -> Result<BTreeMap<Backend, Canary>, String> {
         let Some(text) = &self.service else {
             if self.judges_itself {
-                return Err("canary-auto needs to know of which service".to_owned());
+                return Err("must be set when canary-auto is enabled".to_owned());
             }
             return Ok(BTreeMap::new());
         };
@@ -68,7 +69,7 @@ impl Parts {
                     (1, Some(only)) => (*only, part.trim()),
                     _ => {
                         return Err(format!(
-                            "the Ingress leads to {} services: write STABLE=CANARY",
+                            "the Ingress refers to {} services; use the form STABLE=CANARY",
                             names.len()
                         ));
                     }
@@ -81,7 +82,7 @@ impl Parts {
                 found.insert(backend.clone(), canary);
             }
             if !some {
-                return Err(format!("no path of the Ingress leads to service {of:?}"));
+                return Err(format!("no path of the Ingress refers to service {of:?}"));
             }
         }
         Ok(found)
@@ -102,7 +103,7 @@ impl Parts {
             },
         };
         if name.is_empty() {
-            return Err(format!("{text:?} names no service"));
+            return Err(format!("{text:?} has no service name"));
         }
         let value = || Arc::from(self.header_value.as_deref().unwrap_or("always"));
         Ok(Canary {

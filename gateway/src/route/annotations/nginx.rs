@@ -1,13 +1,13 @@
-//! Annotations of ingress-nginx that have another name here, or another way to say the same.
+//! Translates ingress-nginx annotations whose Skiff equivalent has a different name or syntax.
 
 use skiff_api::duration::parse as duration;
 
 use super::{Draft, UNKNOWN, bytes, yes};
 
-/// What they begin with.
+/// The prefix of ingress-nginx annotations.
 pub(super) const PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
-/// Where to look for what ingress-nginx does in a way that this gateway does not have.
+/// Name prefixes of unsupported ingress-nginx annotations, each with the alternative to suggest.
 const INSTEAD: [(&str, &str); 4] = [
     ("canary", "canary-service"),
     ("limit-", "rate-limit"),
@@ -16,12 +16,12 @@ const INSTEAD: [(&str, &str); 4] = [
 ];
 
 impl Draft {
-    /// Takes an annotation of ingress-nginx, named without its prefix.
+    /// Applies an ingress-nginx annotation. `name` excludes the prefix.
     pub(super) fn set_as_nginx(&mut self, name: &str, value: &str) -> Result<(), String> {
         let settings = &mut self.settings;
         match name {
             "proxy-connect-timeout" => settings.connect_timeout = duration(value)?,
-            // In the order of names, this one comes before the next.
+            // Annotations are sorted by name, so this is applied before `proxy-send-timeout`.
             "proxy-read-timeout" => {
                 settings.response_timeout = duration(value)?;
                 settings.idle_timeout = settings.response_timeout;
@@ -37,7 +37,7 @@ impl Draft {
                 return self.special.set(name, value).map_err(|why| {
                     let mut instead = INSTEAD.iter().filter(|_| why == UNKNOWN);
                     match instead.find(|(begin, _)| name.starts_with(begin)) {
-                        Some((_, instead)) => format!("{why}; see {instead}"),
+                        Some((_, instead)) => format!("{why}; use {instead} instead"),
                         None => why,
                     }
                 });
@@ -47,7 +47,7 @@ impl Draft {
     }
 }
 
-/// `8m` is `8Mi` here.
+/// Converts an nginx size to Kubernetes notation: `8m` becomes `8Mi`.
 fn size(value: &str) -> String {
     let unit = value.chars().last().map(|unit| unit.to_ascii_uppercase());
     match unit {

@@ -1,5 +1,4 @@
-//! The annotations that are written with either prefix, `gateway.skiff.io/` or that of ingress-nginx, and
-//! mean the same.
+//! Parses the annotations that have the same name and meaning under `gateway.skiff.io/` and the ingress-nginx prefix.
 
 use http::{HeaderValue, StatusCode};
 use skiff_api::gateway::login_secret;
@@ -9,7 +8,7 @@ use crate::route::IngressRef;
 use crate::route::extras::{Cors, Extras, Grouping, Login, Session};
 use crate::route::pattern::Target;
 
-/// What was found so far.
+/// The annotations parsed so far.
 pub(super) struct Parts {
     has_patterns: bool,
     target: Option<Target>,
@@ -25,20 +24,20 @@ pub(super) struct Parts {
     realm: String,
 }
 
-/// Where requests are sent, if anywhere.
+/// A redirect. It is active only if `to` is set.
 struct Redirect {
     code: StatusCode,
     to: Option<HeaderValue>,
 }
 
-/// What an Ingress asks for with its annotations, beside settings.
+/// The annotation values that affect how the routes of an Ingress are built.
 #[derive(Debug, Default)]
 pub(in crate::route) struct Special {
-    /// Its paths are regular expressions.
+    /// The paths are regular expressions.
     pub(in crate::route) has_patterns: bool,
-    /// What its paths become.
+    /// The rewrite target for the paths.
     pub(in crate::route) target: Option<Target>,
-    /// Its pods speak HTTP/2, whatever their service says.
+    /// Use HTTP/2 to the pods, overriding the port's `appProtocol`.
     pub(in crate::route) speaks_http2: bool,
 }
 
@@ -61,7 +60,7 @@ impl Parts {
         }
     }
 
-    /// Takes one of them, named without its prefix.
+    /// Applies one annotation. `name` excludes the prefix.
     pub(super) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "use-regex" => self.has_patterns = yes(value)?,
@@ -82,9 +81,9 @@ impl Parts {
                 one_of(value, &["cookie"])?;
                 self.has_session = true;
             }
-            // Sessions stay with their pods when there are more pods.
+            // Sessions are never rebalanced when pods are added.
             "affinity-mode" => one_of(value, &["persistent"])?,
-            // Whoever began with the canary stays with it.
+            // A session that started on the canary always stays on it.
             "affinity-canary-behavior" => one_of(value, &["sticky"])?,
             "auth-type" => {
                 one_of(value, &["basic"])?;
@@ -105,8 +104,8 @@ impl Parts {
         Ok(())
     }
 
-    /// All of it, or why requests must not be served: they would go without the protection that the
-    /// Ingress asks for.
+    /// Returns the parsed result. On an error the Ingress must not be served, because it would lack the authentication
+    /// that it requires.
     pub(super) fn finish<'a>(
         self,
         namespace: &str,
@@ -116,13 +115,15 @@ impl Parts {
         if self.asks_for_login {
             let secret = login_secret(namespace, annotation);
             let secret =
-                secret.ok_or("auth-secret must name a Secret in the Ingress' namespace")?;
+                secret.ok_or("auth-secret must name a Secret in the namespace of the Ingress")?;
             let realm = self.realm.replace(['"', '\\'], "'");
             let challenge = format!("Basic realm=\"{realm}\", charset=\"UTF-8\"");
             let challenge = HeaderValue::from_str(&challenge);
             extras.login = Some(Login {
                 secret: secret.into(),
-                challenge: challenge.map_err(|_| "auth-realm has characters of no header")?,
+                challenge: challenge.map_err(
+                    |_| "auth-realm contains characters that are not allowed in an HTTP header",
+                )?,
             });
         }
         let redirect = |one: Redirect| one.to.map(|to| (one.code, to));
@@ -147,12 +148,12 @@ impl Redirect {
     fn set_code(&mut self, value: &str) -> Result<(), String> {
         let code = value.parse().ok();
         let code = code.filter(|code: &StatusCode| code.is_redirection());
-        self.code = code.ok_or("must be a status like 301 or 308")?;
+        self.code = code.ok_or("must be a redirect status such as 301 or 308")?;
         Ok(())
     }
 }
 
-/// An address that requests are sent to.
+/// Parses a redirect location, which must start with one of `begins`.
 fn address(value: &str, begins: &[&str]) -> Result<HeaderValue, String> {
     if value.contains('$') {
         return Err("variables are not supported here".to_owned());
@@ -166,7 +167,7 @@ fn speaks_http2(value: &str) -> Result<bool, String> {
     match value.to_ascii_uppercase().as_str() {
         "HTTP" => Ok(false),
         "GRPC" => Ok(true),
-        _ => Err("must be HTTP or GRPC: the gateway speaks to pods without TLS".to_owned()),
+        _ => Err("must be HTTP or GRPC; the gateway does not support TLS to pods".to_owned()),
     }
 }
 

@@ -91,13 +91,16 @@ fn settings_are_those_of_skiff_in_other_words() {
         ),
         (json!({"ssl-redirect": "false"}), ""),
         (json!({"proxy-body-size": "much"}), "! must be a size"),
-        (json!({"proxy-read-timeout": "never"}), "! must be a time"),
+        (
+            json!({"proxy-read-timeout": "never"}),
+            "! must be a duration",
+        ),
         (json!({"ssl-redirect": "on"}), "! must be \"true\""),
         (
             json!({"configuration-snippet": "deny all;"}),
             "! no such annotation",
         ),
-        (json!({"limit-rps": "5"}), "! see rate-limit"),
+        (json!({"limit-rps": "5"}), "! use rate-limit instead"),
     ];
     for (annotations, expected) in cases {
         let (table, said) = read(&annotations);

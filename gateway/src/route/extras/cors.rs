@@ -1,19 +1,19 @@
-//! Cross-origin requests: what browsers let the pages of other hosts do here.
+//! Cross-origin resource sharing (CORS): parses the `cors-…` annotations and builds the response headers.
 
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 
 use crate::route::annotations::{UNKNOWN, yes};
 
-/// What ingress-nginx says where an Ingress says nothing else.
+/// The defaults are those of ingress-nginx.
 const METHODS: &str = "GET, PUT, POST, DELETE, PATCH, OPTIONS";
 const HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,\
     Content-Type,Range,Authorization";
 const AGE_MAX_SECONDS: u32 = 1_728_000;
 
-/// The headers that answers get.
+/// The CORS policy of an Ingress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cors {
-    /// `https://a.example`, `https://*.b.example`; none for every origin.
+    /// Allowed origins, such as `https://a.example` or `https://*.b.example`. Empty allows all.
     origins: Vec<Box<str>>,
     methods: HeaderValue,
     headers: HeaderValue,
@@ -36,7 +36,7 @@ impl Default for Cors {
 }
 
 impl Cors {
-    /// Takes one of the annotations `cors-…`, named without that.
+    /// Applies one annotation. `name` is the part after `cors-`.
     pub(in crate::route) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         match name {
             "allow-origin" => self.origins = origins(value)?,
@@ -53,12 +53,11 @@ impl Cors {
         Ok(())
     }
 
-    /// Adds what a browser should know that asks for a page of this origin; nothing if the origin is
-    /// none of those that may.
+    /// Adds the CORS response headers for `origin`. If the origin is not allowed, adds only `Vary`.
     pub fn answer(&self, origin: &HeaderValue, added: &mut HeaderMap) {
         let every = self.origins.is_empty();
         if !every {
-            // Or a cache would give one origin what is meant for the other.
+            // Without `Vary`, a cache could serve one origin's response to another.
             added.insert(header::VARY, HeaderValue::from(header::ORIGIN));
             if !self.origins.iter().any(|known| fits(known, origin)) {
                 return;
@@ -99,11 +98,13 @@ fn origins(value: &str) -> Result<Vec<Box<str>>, String> {
     };
     match origins.iter().find(|origin| !is_origin(origin)) {
         None => Ok(origins),
-        Some(wrong) => Err(format!("{wrong:?} is no origin like https://a.example")),
+        Some(wrong) => Err(format!(
+            "{wrong:?} is not a valid origin; expected one like https://a.example"
+        )),
     }
 }
 
-/// Whether an origin is one that is known; a `*` there stands for one label.
+/// Whether `origin` matches the allowed origin `known`, in which `*` matches one DNS label.
 fn fits(known: &str, origin: &HeaderValue) -> bool {
     let origin = origin.to_str().unwrap_or_default().to_ascii_lowercase();
     let Some((before, behind)) = known.split_once('*') else {
@@ -119,7 +120,7 @@ fn words(value: &str, what: &str) -> Result<HeaderValue, String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || "-_*, ".contains(c);
     let value = HeaderValue::from_str(value).ok();
     let value = value.filter(|value| value.to_str().is_ok_and(|text| text.chars().all(is_word)));
-    value.ok_or_else(|| format!("must be names of {what} with commas between them"))
+    value.ok_or_else(|| format!("must be a comma-separated list of {what}"))
 }
 
 #[cfg(test)]

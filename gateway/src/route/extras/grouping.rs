@@ -1,4 +1,4 @@
-//! Requests that belong together, by something that they bring, get the same pod.
+//! The `upstream-hash-by` annotation: requests with the same value of an attribute go to the same pod.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use http::request::Parts;
 
 use crate::balance::again::hash;
 
-/// What requests have in common that belong together.
+/// The request attribute that is hashed to select a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Grouping {
     /// The client's address.
@@ -23,7 +23,7 @@ pub enum Grouping {
 }
 
 impl Grouping {
-    /// Reads one of nginx' variables: `$remote_addr`, `$http_x_user`.
+    /// Parses an nginx variable such as `$remote_addr` or `$http_x_user`.
     pub(in crate::route) fn parse(text: &str) -> Result<Self, String> {
         let variable = text.strip_prefix('$').unwrap_or_default();
         let variable = variable.trim_matches(['{', '}']);
@@ -43,7 +43,7 @@ impl Grouping {
         }
     }
 
-    /// The group of a request; nothing if it does not bring what counts.
+    /// Hashes the attribute of a request. Returns `None` if the request lacks it.
     #[must_use]
     pub fn of(&self, client: IpAddr, head: &Parts) -> Option<u64> {
         Some(match self {
@@ -56,7 +56,7 @@ impl Grouping {
     }
 }
 
-/// The value of a cookie that a request brings.
+/// The value of the request's cookie `name`.
 pub(super) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let all = headers.get_all(COOKIE).iter();
     let all = all.filter_map(|value| value.to_str().ok());

@@ -1,4 +1,4 @@
-//! Sessions: a cookie names the pod that served a client, so that the client gets it again.
+//! Cookie-based session affinity: a cookie identifies the pod that served a client, and later requests go to that pod.
 
 use std::net::SocketAddr;
 
@@ -9,26 +9,26 @@ use crate::balance::again::{hash, name_of};
 use crate::route::annotations::{UNKNOWN, number, yes};
 use crate::route::spelling::{coded, plain};
 
-/// The longest time that a cookie can be kept, in seconds: browsers cut it to 400 days.
+/// Maximum cookie lifetime in seconds. Browsers cap it at 400 days.
 const AGE_MAX_SECONDS: u32 = 400 * 24 * 3600;
 
-/// How the cookie looks.
+/// The settings of the session cookie.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     name: Box<str>,
-    /// What the names of pods are made with, so that they say nothing about the pods' addresses.
+    /// Seed for hashing endpoint addresses, so that the cookie does not expose them.
     seed: u64,
-    /// The path that the cookie is for; `None` for that of the route.
+    /// The cookie's `Path`. Defaults to the route's path.
     path: Option<Box<str>>,
     domain: Option<Box<str>>,
     same_site: Option<Box<str>>,
     age_max_seconds: Option<u32>,
-    /// Whether it needs TLS; `None` if it does where it was given with TLS.
+    /// The cookie's `Secure` attribute. By default it is set if the request used TLS.
     secure: Option<bool>,
 }
 
 impl Session {
-    /// The cookie that an Ingress has if it says nothing else.
+    /// The default settings for the Ingress with this UID.
     pub(in crate::route) fn new(uid: &str) -> Self {
         Self {
             name: "INGRESSCOOKIE".into(),
@@ -41,14 +41,14 @@ impl Session {
         }
     }
 
-    /// Takes one of the annotations `session-cookie-…`, named without that.
+    /// Applies one annotation. `name` is the part after `session-cookie-`.
     pub(in crate::route) fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let text = || {
             let fits = |c: char| c.is_ascii_graphic() && !";,\"\\=".contains(c);
             let is_text = !value.is_empty() && value.chars().all(fits);
             is_text
                 .then(|| Box::from(value))
-                .ok_or("has characters that no cookie may have")
+                .ok_or("is empty or contains characters that are not allowed in a cookie")
         };
         match name {
             "name" => self.name = text()?,
@@ -60,33 +60,33 @@ impl Session {
                 let found = found.ok_or("must be Strict, Lax or None")?;
                 self.same_site = Some((*found).into());
             }
-            // Older browsers know no other than `expires`: both say the same here.
+            // `expires` exists for old browsers. Both annotations set `Max-Age` here.
             "max-age" | "expires" => self.age_max_seconds = Some(number(value, AGE_MAX_SECONDS)?),
             "secure" => self.secure = Some(yes(value)?),
-            // That is what the gateway does.
+            // The gateway always behaves this way.
             "change-on-failure" if yes(value)? => {}
             _ => return Err(UNKNOWN.to_owned()),
         }
         Ok(())
     }
 
-    /// What names of pods are made with.
+    /// The seed from which endpoint IDs are computed.
     #[must_use]
     pub fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// The pod that a request's cookie names.
+    /// The endpoint ID in the request's session cookie.
     #[must_use]
     pub fn read(&self, headers: &HeaderMap) -> Option<u64> {
         u64::from_str_radix(cookie(headers, &self.name)?, 16).ok()
     }
 
-    /// The cookie for a client that an endpoint has served, by a route with this path.
+    /// The `Set-Cookie` value that pins a client to `endpoint`. `path` is the route's path.
     #[must_use]
     pub fn cookie(&self, endpoint: SocketAddr, path: &str, tls: bool) -> Option<HeaderValue> {
         let name = name_of(self.seed, endpoint);
-        // A path with such a sign would end there for a browser.
+        // A semicolon would end the `Path` attribute early.
         let path = if path.contains(';') { "/" } else { path };
         let path = self
             .path

@@ -1,17 +1,17 @@
-//! The addresses from which requests may come.
+//! Access control by client IP address.
 
 use std::net::IpAddr;
 
-/// Ranges of addresses: those that may come, and those that may not.
+/// An allowlist and a denylist of address ranges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressRules {
-    /// Everybody else stays out; empty for everybody.
+    /// If not empty, only these ranges are allowed.
     allowed: Vec<Range>,
-    /// They stay out, whatever `allowed` says.
+    /// These ranges are denied, even if they are in `allowed`.
     denied: Vec<Range>,
 }
 
-/// The addresses that begin with the same bits. Those of IPv4 are written as in IPv6 (RFC 4291, 2.5.5.2).
+/// A CIDR range. IPv4 is stored as IPv4-mapped IPv6 (RFC 4291, 2.5.5.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Range {
     begin: u128,
@@ -19,19 +19,19 @@ struct Range {
 }
 
 impl AddressRules {
-    /// Lets in these alone: `10.0.0.0/8, 2001:db8::/32, 192.0.2.1`.
+    /// Sets the allowlist from a list such as `10.0.0.0/8, 2001:db8::/32, 192.0.2.1`.
     pub(in crate::route) fn allow(&mut self, text: &str) -> Result<(), String> {
         self.allowed = ranges(text)?;
         Ok(())
     }
 
-    /// Keeps these out.
+    /// Sets the denylist, in the same format as the allowlist.
     pub(in crate::route) fn deny(&mut self, text: &str) -> Result<(), String> {
         self.denied = ranges(text)?;
         Ok(())
     }
 
-    /// Whether a client may come.
+    /// Whether the client's address is allowed.
     #[must_use]
     pub fn admit(&self, client: IpAddr) -> bool {
         let client = number(client);
@@ -44,7 +44,9 @@ impl AddressRules {
 fn ranges(text: &str) -> Result<Vec<Range>, String> {
     let ranges = text.split(',').map(str::trim);
     let ranges = ranges.map(|text| {
-        range(text).ok_or_else(|| format!("{text:?} is no range of addresses like 10.0.0.0/8"))
+        range(text).ok_or_else(|| {
+            format!("{text:?} is not a valid CIDR range; expected one like 10.0.0.0/8")
+        })
     });
     ranges.collect()
 }

@@ -1,8 +1,9 @@
-//! The kernel's messages in our words. Pure. What is not as we make it reads as nothing.
+//! Converts netlink messages to this crate's types. Pure. Routes and devices that do not match what Skiff creates yield
+//! `None`.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
-    reason = "the kernel knows many more attributes than we look at, and learns new ones"
+    reason = "only a few netlink attributes matter here, and the kernel keeps adding new ones"
 )]
 
 use std::net::IpAddr;
@@ -56,7 +57,7 @@ pub(super) fn links(links: &[LinkMessage], addresses: &[AddressMessage]) -> Vec<
     links.collect()
 }
 
-/// An address of a link, and the range that is reached there.
+/// An interface address and its on-link subnet.
 fn address(message: &AddressMessage) -> Option<(IpAddr, Cidr)> {
     let find = |wanted: fn(&AddressAttribute) -> Option<IpAddr>| {
         message.attributes.iter().find_map(wanted)
@@ -65,7 +66,7 @@ fn address(message: &AddressMessage) -> Option<(IpAddr, Cidr)> {
         AddressAttribute::Local(address) => Some(*address),
         _ => None,
     });
-    // On a link between two, this is the other end.
+    // On a point-to-point link, `IFA_ADDRESS` is the peer's address.
     let peer = find(|attribute| match attribute {
         AddressAttribute::Address(address) => Some(*address),
         _ => None,
@@ -74,7 +75,7 @@ fn address(message: &AddressMessage) -> Option<(IpAddr, Cidr)> {
     Some((local.or(peer)?, range))
 }
 
-/// A link as the VXLAN device that we make; none if it differs in anything that matters.
+/// Parses a link as Skiff's VXLAN device. Returns `None` if it is down or configured differently.
 pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option<Device> {
     let infos = link
         .attributes
@@ -123,7 +124,7 @@ pub(super) fn device(link: &LinkMessage, addresses: &[AddressMessage]) -> Option
     .filter(|_| as_made)
 }
 
-/// A route that is claimed as ours.
+/// Parses a route if `claim` selects it.
 pub(super) fn route(
     message: &RouteMessage,
     claim: &Claim,
@@ -158,7 +159,7 @@ pub(super) fn route(
     is_ours.then_some((range, hop))
 }
 
-/// Where a route leads.
+/// The destination range of a route.
 pub(super) fn destination(message: &RouteMessage) -> Option<Cidr> {
     let to = message
         .attributes
@@ -178,8 +179,7 @@ fn ip(address: &RouteAddress) -> Option<IpAddr> {
     }
 }
 
-/// A permanent entry of the neighbour table or the forwarding; what the kernel learned or made by
-/// itself is not ours.
+/// Parses a permanent neighbour or FDB entry. Other entries were created by the kernel, not by Skiff.
 pub(super) fn neighbour(message: &NeighbourMessage) -> Option<(IpAddr, Mac)> {
     if message.header.state != NeighbourState::Permanent {
         return None;

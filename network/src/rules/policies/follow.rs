@@ -1,5 +1,5 @@
-//! Keeps the view of policies by watching them; and of pods and namespaces, but only while there is
-//! a policy. Losing the servers leaves it as it was.
+//! Maintains [`Policies`] by watching NetworkPolicies. Pods and namespaces are watched only while a policy exists.
+//! While the servers are unreachable, the last view stays in effect.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,24 +13,24 @@ use tokio::time::sleep;
 use super::read::Line;
 use super::{OwnPods, Policies};
 
-/// Where the servers tell of all pods' addresses.
+/// The API path that streams the addresses and labels of all pods.
 const PODS: &str = "/skiff/v1/network/pods";
 
-/// News that wait to be taken in; who is faster waits.
+/// Capacity of the queue of updates. When it is full, the watches wait.
 const QUEUE: usize = 256;
 
-/// How long until pods are asked for again after a failure.
+/// Delay before reopening the pod stream.
 const RETRY: Duration = Duration::from_secs(2);
 
 enum News {
     Policies(Event),
     Namespaces(Event),
-    /// All pods that there are, from a new answer.
+    /// The initial list of all pods, from a newly opened stream.
     AllPods(Vec<Line>),
     Pod(Line),
 }
 
-/// Keeps the view for as long as it is polled. Of the node's `own` pods it is told by the agent.
+/// Publishes the view in `shown` until the future is dropped. The agent supplies this node's pods in `own`.
 pub async fn follow_policies(
     client: Client,
     mut own: watch::Receiver<OwnPods>,
@@ -73,7 +73,7 @@ pub async fn follow_policies(
 struct View {
     now: Policies,
     policies: bool,
-    /// What watches pods and namespaces, while there is a policy.
+    /// The pod and namespace watches. They run only while a policy exists.
     more: Option<JoinSet<()>>,
     namespaces: bool,
     pods: bool,
@@ -86,7 +86,7 @@ impl View {
                 self.policies |= matches!(event, Event::Restarted(_));
                 self.now.take_policies(event);
             }
-            // The last words of those that were ended already.
+            // Ignore queued updates from watches that have been stopped.
             News::Namespaces(_) | News::AllPods(_) | News::Pod(_) if self.more.is_none() => {}
             News::Namespaces(event) => {
                 self.namespaces |= matches!(event, Event::Restarted(_));
@@ -100,7 +100,7 @@ impl View {
         }
     }
 
-    /// Begins to watch pods and namespaces with the first policy, and ends it with the last.
+    /// Starts the pod and namespace watches when the first policy appears, and stops them when the last one is deleted.
     fn ask_for_more(&mut self, client: &Client, tell: &mpsc::Sender<News>) {
         if self.now.is_empty() {
             (self.more, self.namespaces, self.pods) = (None, false, false);
@@ -114,7 +114,7 @@ impl View {
         }
     }
 
-    /// Whether all was heard that the policies' rules depend on.
+    /// Whether all inputs of the policy rules have been loaded.
     fn is_whole(&self) -> bool {
         self.policies && (self.now.is_empty() || (self.namespaces && self.pods))
     }
@@ -132,9 +132,9 @@ async fn watch_kind(client: Client, kind: Kind, wrap: fn(Event) -> News, tell: m
                 }
             }
             Err(error) if std::mem::replace(&mut failing, true) || error.is_unauthorized() => {
-                tracing::debug!(%kind, %error, "still cannot watch");
+                tracing::debug!(%kind, %error, "watch is still failing");
             }
-            Err(error) => tracing::warn!(%kind, %error, "cannot watch; will retry"),
+            Err(error) => tracing::warn!(%kind, %error, "watch failed; will retry"),
         }
     }
 }
@@ -146,13 +146,13 @@ async fn watch_pods(client: Client, tell: mpsc::Sender<News>) {
             && !std::mem::replace(&mut failing, true)
             && !error.is_unauthorized()
         {
-            tracing::warn!(%error, "cannot follow the pods that policies are about; will retry");
+            tracing::warn!(%error, "cannot watch pods for network policies; will retry");
         }
         sleep(RETRY).await;
     }
 }
 
-/// Reads one answer to its end.
+/// Opens the pod stream and forwards its updates until it ends.
 async fn read_pods(
     client: &Client,
     tell: &mpsc::Sender<News>,
@@ -164,7 +164,7 @@ async fn read_pods(
         let line: Line = match serde_json::from_slice(&line) {
             Ok(line) => line,
             Err(error) => {
-                tracing::error!(%error, "a line about a pod can't be read; it is left out");
+                tracing::error!(%error, "cannot parse a pod update; ignoring it");
                 continue;
             }
         };

@@ -1,5 +1,5 @@
-//! A node's own pods, as its agent knows them: it has their addresses before the servers do, and
-//! their rules must be there before anything of them runs. Pure.
+//! This node's pods, as reported by its agent. The agent knows their addresses before the servers do, and their policy
+//! rules must be installed before their containers start. Pure.
 
 use std::collections::HashSet;
 use std::net::Ipv4Addr;
@@ -11,63 +11,63 @@ use skiff_api::Labels;
 use super::Policies;
 use crate::catalog::{Protocol, ServiceKey};
 
-/// A node's own pods that have an address, by uid.
+/// This node's pods that have an address, by UID.
 pub type OwnPods = OrdMap<Arc<str>, Arc<OwnPod>>;
 
-/// One of them.
+/// A pod on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnPod {
     /// Its namespace and name.
     pub key: ServiceKey,
     /// Its labels.
     pub labels: Labels,
-    /// The address that its sandbox has now.
+    /// The current address of its sandbox.
     pub address: Ipv4Addr,
-    /// The ports that its containers name.
+    /// Its named container ports.
     pub ports: Vec<(Arc<str>, Protocol, u16)>,
 }
 
-/// A pod with an address, whoever told of it.
+/// A pod with an address, reported by either the agent or the servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen<'a> {
     pub(super) key: &'a ServiceKey,
     pub(super) labels: &'a Labels,
     pub(super) address: Ipv4Addr,
     pub(super) ports: &'a [(Arc<str>, Protocol, u16)],
-    /// It is on the node that the rules are for.
+    /// Whether the pod runs on this node.
     pub(super) here: bool,
 }
 
 impl Policies {
-    /// Takes in the node's own pods in place of those from before.
+    /// Replaces this node's pods.
     pub fn take_own(&mut self, own: OwnPods) {
-        // They matter only while there is a policy, as all pods do.
+        // Like all pods, they are needed only while a policy exists.
         self.own = match self.is_empty() {
             true => OwnPods::new(),
             false => own,
         };
     }
 
-    /// Whether all that there is has been heard of.
+    /// Whether all inputs have been loaded.
     #[must_use]
     pub const fn is_known(&self) -> bool {
         self.known
     }
 
-    /// Whether a policy restricts pods of these labels.
+    /// Whether any policy selects a pod with this namespace and these labels.
     #[must_use]
     pub fn restrict(&self, namespace: &str, labels: &Labels) -> bool {
         self.selecting(namespace, labels).next().is_some()
     }
 
-    /// Whether the own pod is among those taken in, with that address.
+    /// Whether the view includes this node's pod `uid` with this address.
     #[must_use]
     pub fn has_own(&self, uid: &str, address: Ipv4Addr) -> bool {
         self.own.get(uid).is_some_and(|pod| pod.address == address)
     }
 
-    /// All pods that have an address. Of the node's own it counts what the agent says: what the
-    /// servers heard of them may be old, and an address that they had somebody else's by now.
+    /// All pods that have an address. For this node's pods the agent's data wins: the servers' data may be stale, and
+    /// an address may have been reassigned.
     pub(super) fn everyone(&self, node: &str) -> Vec<Seen<'_>> {
         let names: HashSet<&ServiceKey> = self.own.values().map(|pod| &pod.key).collect();
         let taken: HashSet<Ipv4Addr> = self.own.values().map(|pod| pod.address).collect();

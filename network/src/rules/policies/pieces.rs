@@ -1,5 +1,5 @@
-//! What the policies put into a node's table: for each of its pods that a policy restricts a chain
-//! that returns what may pass and drops the rest, and sets of the pods that it may talk to. Pure.
+//! Computes the nftables rules for network policies. Each restricted pod on the node gets a chain per direction, which
+//! returns for allowed traffic and drops the rest. Allowed peer pods are kept in sets. Pure.
 
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash as _, Hasher as _};
@@ -14,10 +14,10 @@ use crate::rules::NodeView;
 use crate::rules::table::Pieces;
 use crate::rules::text::{EGRESS, INGRESS, is_name};
 
-/// Longest part of a set's name that is a policy's; nftables allows 255 for the whole.
+/// Maximum length of the policy's name within a set name. nftables allows 255 characters in total.
 const NAME_MAX: usize = 150;
 
-/// What the policies put into the table of a node.
+/// The chains, sets and elements that implement the policies on a node.
 pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Pieces {
     let mut pieces = Pieces::default();
     let everyone = policies.everyone(&node.name);
@@ -25,7 +25,7 @@ pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Pieces {
         let address = pod.address;
         for way in [Way::In, Way::Out] {
             let mut rules = vec![
-                // Nobody can be kept from itself.
+                // A pod may always reach itself.
                 format!("{} {address} return", way.peer()),
             ];
             let mut restricted = false;
@@ -57,7 +57,7 @@ pub(in crate::rules) fn pieces(node: &NodeView, policies: &Policies) -> Pieces {
     pieces
 }
 
-/// A policy's namespace and name, or what stands for them in names of sets.
+/// The policy's `namespace/name` for use in set names, or a hash of it if it is too long or has invalid characters.
 fn short(key: &ServiceKey) -> String {
     let whole = key.to_string();
     if whole.len() <= NAME_MAX && is_name(&key.namespace) && is_name(&key.name) {
@@ -68,7 +68,7 @@ fn short(key: &ServiceKey) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// What a rule is about, seen from the pod that it restricts.
+/// The direction of traffic, relative to the restricted pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Way {
     In,
@@ -83,7 +83,7 @@ impl Way {
         }
     }
 
-    /// Where a packet says who the other one is.
+    /// The nft expression for the peer's address.
     fn peer(self) -> &'static str {
         match self {
             Self::In => "ip saddr",
@@ -106,13 +106,13 @@ impl Way {
     }
 }
 
-/// A rule of a policy, for a pod that it restricts.
+/// Renders one policy rule for one restricted pod.
 struct At<'a> {
     policies: &'a Policies,
     everyone: &'a [Seen<'a>],
     way: Way,
     of: &'a ServiceKey,
-    /// The set of the pods that it is about.
+    /// The name of the set that holds the rule's peer pods.
     set: String,
     pod: &'a Seen<'a>,
 }
@@ -151,7 +151,7 @@ impl At<'_> {
         rules.extend(all.map(|(peer, port)| format!("{peer}{port}return")));
     }
 
-    /// What the other side must look like: one of these. Ends in a space, if it isn't empty.
+    /// The alternative nft matches for the rule's peers. Each is empty or ends with a space.
     fn peers(&self, rule: &Rule, pieces: &mut Pieces) -> Vec<String> {
         let Some(peers) = &rule.peers else {
             return vec![String::new()];
@@ -200,7 +200,8 @@ impl At<'_> {
         }
     }
 
-    /// A port that goes by a name has another number at each receiver: a set of both.
+    /// The egress rule for a named port. The number can differ per destination pod, so it matches a set of address and
+    /// port pairs.
     fn named_elsewhere(
         &self,
         set: &str,
@@ -221,8 +222,8 @@ impl At<'_> {
     }
 }
 
-/// Adds a set; tells whether it is new and has to be filled. Every pod that a rule restricts asks the
-/// same sets, and looking through all pods of the cluster once for each of them takes its time.
+/// Adds a set, and returns whether it is new and must be filled. Pods restricted by the same rule share its sets, which
+/// avoids scanning all pods for each of them.
 fn add_set(pieces: &mut Pieces, name: &str, of: &str) -> bool {
     if pieces.sets.contains_key(name) {
         return false;
@@ -231,7 +232,7 @@ fn add_set(pieces: &mut Pieces, name: &str, of: &str) -> bool {
     true
 }
 
-/// The numbers of a pod's ports of a name.
+/// The port numbers that `name` has in a pod.
 fn numbers<'a>(pod: &'a Seen<'_>, of: Protocol, name: &'a str) -> impl Iterator<Item = u16> + 'a {
     let ports = pod.ports.iter();
     ports
@@ -239,7 +240,7 @@ fn numbers<'a>(pod: &'a Seen<'_>, of: Protocol, name: &'a str) -> impl Iterator<
         .map(|(_, _, number)| *number)
 }
 
-/// A range of addresses with holes; nothing for another family than the table's.
+/// The nft match for an `ipBlock` with its exceptions. Returns `None` for IPv6, because the table is IPv4 only.
 fn block(side: &str, range: &Cidr, except: &[Cidr]) -> Option<String> {
     let v4 = |range: &&Cidr| matches!(range.address, IpAddr::V4(_));
     if !v4(&range) {

@@ -1,5 +1,5 @@
-//! Takes in what the servers tell of policies, namespaces and pods. What can't be understood is
-//! left out and told in the log: one odd object must not stop the others.
+//! Applies updates of policies, namespaces and pods to [`Policies`]. An object that cannot be parsed is logged and
+//! skipped, so that it does not affect the others.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,19 +17,19 @@ use skiff_client::Event;
 use super::{Peer, Pod, Policies, Policy, Ports, Rule};
 use crate::catalog::{Cidr, Protocol, ServiceKey};
 
-/// A line of the servers' list of pods.
+/// One line of the servers' pod stream.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "type", rename_all = "UPPERCASE")]
 pub(super) enum Line {
-    /// A pod is there, or is different now.
+    /// A pod was added or changed.
     Put(Told),
-    /// A pod is gone.
+    /// A pod was deleted.
     Delete { namespace: String, name: String },
-    /// All that there are were told.
+    /// The initial list is complete.
     Synced,
 }
 
-/// What is told of a pod.
+/// A pod as it appears in the stream.
 #[derive(Debug, Deserialize)]
 pub(super) struct Told {
     namespace: String,
@@ -50,7 +50,7 @@ struct ToldPort {
 }
 
 impl Policies {
-    /// Before anything has been heard.
+    /// The view before anything has been loaded.
     #[must_use]
     pub fn unknown() -> Self {
         Self {
@@ -64,7 +64,7 @@ impl Policies {
         self.policies.is_empty()
     }
 
-    /// Takes in what a watch tells of policies or namespaces.
+    /// Applies a watch event for a NetworkPolicy or Namespace.
     pub fn apply(&mut self, kind: Kind, event: Event) {
         if kind == Kind::NetworkPolicy {
             self.take_policies(event);
@@ -73,10 +73,10 @@ impl Policies {
         }
     }
 
-    /// Takes in a line of the servers' list of pods.
+    /// Applies one line of the servers' pod stream.
     ///
     /// # Errors
-    /// If it is none.
+    /// The line cannot be parsed.
     pub fn apply_line(&mut self, line: &[u8]) -> Result<(), serde_json::Error> {
         self.take_pod(serde_json::from_slice(line)?);
         Ok(())
@@ -111,7 +111,6 @@ impl Policies {
         }
     }
 
-    /// Takes in a line about a pod.
     pub(super) fn take_pod(&mut self, line: Line) {
         match line {
             Line::Put(told) => {
@@ -125,7 +124,7 @@ impl Policies {
         }
     }
 
-    /// Takes in all pods there are; those known before that are not among them are gone.
+    /// Replaces all pods with those in `lines`.
     pub(super) fn take_all_pods(&mut self, lines: Vec<Line>) {
         self.pods = imbl::OrdMap::new();
         for line in lines {
@@ -133,7 +132,7 @@ impl Policies {
         }
     }
 
-    /// Forgets what matters only while there is a policy.
+    /// Drops the pods and namespaces, which are needed only while a policy exists.
     pub(super) fn forget_the_rest(&mut self) {
         self.pods = imbl::OrdMap::new();
         self.namespaces = imbl::OrdMap::new();
@@ -167,7 +166,7 @@ fn policy(value: Value) -> Option<(ServiceKey, Arc<Policy>)> {
     match understood(value) {
         Ok(policy) => Some((key, Arc::new(policy))),
         Err(why) => {
-            tracing::error!(policy = %key, %why, "a network policy can't be read; it is left out");
+            tracing::error!(policy = %key, %why, "cannot parse network policy; ignoring it");
             None
         }
     }
@@ -175,10 +174,10 @@ fn policy(value: Value) -> Option<(ServiceKey, Arc<Policy>)> {
 
 fn understood(value: Value) -> Result<Policy, String> {
     let wire: NetworkPolicy = skiff_api::typed(&value)?;
-    let spec = wire.spec.ok_or("it has no spec")?;
+    let spec = wire.spec.ok_or("spec is missing")?;
     let types = spec.policy_types.unwrap_or_default();
     let egress = spec.egress.unwrap_or_default();
-    // As admission fills it in, for policies from before that.
+    // Default `policyTypes` as admission does, for policies stored before admission did so.
     let about = |of: &str, otherwise: bool| match types.is_empty() {
         true => otherwise,
         false => types.iter().any(|one| one == of),
@@ -234,7 +233,7 @@ fn selector(wire: Option<&v1::LabelSelector>) -> Result<LabelSelector, String> {
 fn some_ports(wire: &NetworkPolicyPort) -> Result<Ports, String> {
     let word = wire.protocol.as_deref().unwrap_or("TCP");
     let of = protocol(word).ok_or_else(|| format!("unknown protocol {word:?}"))?;
-    let number = |port: i32| u16::try_from(port).map_err(|_| format!("no port: {port}"));
+    let number = |port: i32| u16::try_from(port).map_err(|_| format!("invalid port {port}"));
     Ok(match &wire.port {
         None => Ports::All(of),
         Some(IntOrString::String(name)) => Ports::Named(of, name.as_str().into()),

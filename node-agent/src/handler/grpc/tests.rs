@@ -98,7 +98,7 @@ async fn a_services_health_is_what_its_server_says() {
         (
             "an answer that is cut off",
             "broken",
-            format!("{failed}Internal desc = the answer cannot be read"),
+            format!("{failed}Internal desc = cannot decode the response"),
         ),
         (
             "no answer",

@@ -109,9 +109,9 @@ fn everything_is_put_to_its_agent() {
     let words = |traces: &Traces| format!("{}: {traces}", traces.whose);
     let found: Vec<String> = sort(&seen).iter().map(words).collect();
     let expected = [
-        "skiff-a1b2c3-n1: 2 containers, 1 network, packet rules",
-        "skiff-a1b2c3-n2: packet rules",
-        "skiff-a1b2c3-n3: a note",
+        "skiff-a1b2c3-n1: 2 containers, 1 network, nftables rules",
+        "skiff-a1b2c3-n2: nftables rules",
+        "skiff-a1b2c3-n3: an agent record",
         "skiff-ffffff-n1: 1 container",
     ];
     assert_eq!(found, expected);

@@ -76,7 +76,10 @@ async fn only_pods_that_a_policy_selects_wait_and_not_for_ever() {
     rig.apply(labelled("web"));
     rig.until_status("other", "Running", |_| true).await;
     assert_eq!(rig.sim.calls(Step::StartContainer), 1);
-    rig.until_event("NetworkPolicyNotReady", "the packet rules are not in place")
-        .await;
+    rig.until_event(
+        "NetworkPolicyNotReady",
+        "the nftables rules are not installed",
+    )
+    .await;
     rig.until_status("web", "Running", |_| true).await;
 }

@@ -1,4 +1,4 @@
-//! Images as archives: into an Engine, and out of one.
+//! Loads image archives into Docker, and saves images as archives.
 
 use std::io;
 
@@ -13,28 +13,26 @@ use super::open;
 use crate::images::LOADED;
 use crate::runtime::{Archive, ImageInfo, RuntimeError, Step};
 
-/// What the Engine says before the name of an image that it has taken in, and before its id if the
-/// image has no name.
+/// The prefixes in Docker's load output: before an image's name, and before the ID of an unnamed image.
 const SAID: [&str; 2] = ["Loaded image: ", "Loaded image ID: "];
 
-/// Letters of an image's id that tell it from others.
+/// Length of a short image ID.
 const ID_LETTERS: usize = 12;
 
-/// Takes in an archive. Its images get another name each, by which they are known to come from people
-/// and not from a registry.
+/// Loads an archive. Each image gets an extra tag that marks it as loaded rather than pulled from a registry.
 pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String>, RuntimeError> {
     let step = Step::LoadImages;
     let news = docker.import_image_stream(ImportImageOptions::default(), archive, None);
     let told = news.try_fold(String::new(), |told, news: BuildInfo| {
         std::future::ready(Ok(told + news.stream.as_deref().unwrap_or_default()))
     });
-    // No deadline: the server cancels a load that makes no progress.
+    // No timeout here: the server cancels a load that makes no progress.
     let told = told
         .await
         .map_err(|error| classify(step, Subject::Engine, error))?;
     let names = names(&told);
     if names.is_empty() {
-        let message = "there is no image in it; `docker save` makes such an archive".to_owned();
+        let message = "the archive contains no image; create it with `docker save`".to_owned();
         return Err(RuntimeError::Refused { step, message });
     }
     for name in &names {
@@ -46,7 +44,7 @@ pub(super) async fn load(docker: &Docker, archive: Archive) -> Result<Vec<String
     Ok(names)
 }
 
-/// Gives an image one more name, by which it is known where it came from.
+/// Tags an image as `ORIGIN:SHORT_ID`, to record where it came from.
 pub(super) async fn mark(
     docker: &Docker,
     image: &ImageInfo,
@@ -62,7 +60,7 @@ pub(super) async fn mark(
     within(Step::LoadImages, Subject::Engine, INSPECT_TIMEOUT, call).await
 }
 
-/// The names in what the Engine says.
+/// Extracts the image names from Docker's load output.
 fn names(told: &str) -> Vec<String> {
     let name = |line: &str| {
         let mut words = SAID.iter();
@@ -71,11 +69,11 @@ fn names(told: &str) -> Vec<String> {
     told.lines().filter_map(name).collect()
 }
 
-/// The archive of an image that the Engine behind a socket has.
+/// Exports an image from the Docker daemon at `host`, like `docker save`.
 ///
 /// # Errors
-/// [`RuntimeError::Unreachable`] without an Engine, [`RuntimeError::ImageMissing`] if it has no such
-/// image, [`RuntimeError::ImageName`] if there can be none.
+/// [`RuntimeError::Unreachable`] if Docker is unreachable, [`RuntimeError::ImageMissing`] if the image does not exist,
+/// [`RuntimeError::ImageName`] if the name is invalid.
 pub async fn save(host: &str, name: &str) -> Result<Archive, RuntimeError> {
     let docker = open(host)?;
     if image::inspect(&docker, name).await?.is_none() {

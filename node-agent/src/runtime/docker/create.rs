@@ -1,5 +1,4 @@
-//! Sandboxes and containers in the Engine's words. Pure: what goes in is a spec, what comes out is
-//! the body of `POST /containers/create`.
+//! Converts sandbox and container specs to the body of Docker's `POST /containers/create`. Pure.
 
 use std::collections::HashMap;
 
@@ -17,18 +16,17 @@ use crate::runtime::{
     Stdin, Step,
 };
 
-/// A container's log is kept in so many files…
+/// Number of log files kept per container. Rotation deletes the oldest.
 const LOG_FILES: &str = "3";
-/// …of at most so many bytes each; then the oldest is dropped.
+/// Size at which a log file is rotated.
 const LOG_FILE_SIZE: &str = "10m";
 
-/// The period that CPU quotas are counted in, in microseconds; Kubernetes' own.
+/// The CFS quota period in microseconds, as in Kubernetes.
 const CPU_PERIOD_MICROS: i64 = 100_000;
-/// The kernel refuses a smaller quota.
+/// The smallest CPU quota that the kernel accepts.
 const CPU_QUOTA_MICROS_MIN: i64 = 1_000;
 
-/// The body that creates a sandbox on `network`, the Engine's id of the node's network; on the
-/// machine's own if there is none.
+/// The request body for a sandbox. `network` is the Docker ID of the pod network, or `None` for the host network.
 pub(super) fn sandbox(
     owner: &Owner,
     spec: &SandboxSpec,
@@ -67,11 +65,10 @@ pub(super) fn sandbox(
     }
 }
 
-/// The body that creates a container in its sandbox, whose network, host name and shared memory the
-/// Engine lends to it.
+/// The request body for a container. It shares its sandbox's network, host name and IPC namespace.
 ///
 /// # Errors
-/// [`RuntimeError::Refused`] for a wish that the Engine has no words for.
+/// [`RuntimeError::Refused`] if the spec cannot be expressed in Docker's API.
 pub(super) fn container(
     owner: &Owner,
     spec: &ContainerSpec,
@@ -87,7 +84,7 @@ pub(super) fn container(
         log_config: Some(json_file_log()),
         restart_policy: Some(never_restart()),
         pid_mode: shared(&spec.processes, spec),
-        // With it comes the sandbox's `/dev/shm`.
+        // Sharing the IPC namespace also shares the sandbox's `/dev/shm`.
         ipc_mode: shared(&Shared::Pod, spec),
         runtime: spec.runtime.clone(),
         userns_mode: users(spec.host_users),
@@ -148,7 +145,7 @@ fn give(host: &mut HostConfig, device: &Device) {
     }
 }
 
-/// What bounds a container, and nothing else.
+/// A `HostConfig` with only the resource limits set.
 pub(super) fn limits(resources: &Resources) -> HostConfig {
     let quota = resources.cpu_quota_micros;
     let memory = resources.memory_bytes.map(signed);
@@ -157,7 +154,7 @@ pub(super) fn limits(resources: &Resources) -> HostConfig {
         cpu_period: quota.map(|_| CPU_PERIOD_MICROS),
         cpu_quota: quota.map(|quota| signed(quota).max(CPU_QUOTA_MICROS_MIN)),
         memory,
-        // The sum of memory and swap: equal means no swap, as in Kubernetes.
+        // This limit is memory plus swap. Setting it to the memory limit disables swap, as in Kubernetes.
         memory_swap: memory,
         pids_limit: resources.pids.map(signed),
         oom_score_adj: resources.oom_score_adj.map(i64::from),
@@ -194,13 +191,13 @@ fn secure(host: &mut HostConfig, security: &Security) {
         });
     host.security_opt = some(rights.into_iter().chain(profiles).chain(labels).collect());
     if security.all_of_proc {
-        // Lists that are there and empty; a missing one means the engine's own.
+        // The lists must be present and empty. If they were omitted, Docker would apply its defaults.
         host.masked_paths = Some(Vec::new());
         host.readonly_paths = Some(Vec::new());
     }
 }
 
-/// In which namespace of the kernel a container is; its own if nothing is said.
+/// Docker's mode string for a shared namespace. `None` gives the container a private one.
 fn shared(with: &Shared, spec: &ContainerSpec) -> Option<String> {
     match with {
         Shared::Nothing => None,
@@ -214,7 +211,8 @@ fn users(of_host: bool) -> Option<String> {
     of_host.then(|| "host".to_owned())
 }
 
-/// `USER`, `USER:GROUP`, or `:GROUP` for the image's user in another group.
+/// Docker's user string: `USER` or `USER:GROUP`. With only a group it is `:GROUP`, and the caller prepends the image's
+/// user.
 fn user(security: &Security) -> Option<String> {
     let user = security.run_as_user.map(|user| user.to_string());
     match security.run_as_group {
@@ -223,8 +221,8 @@ fn user(security: &Security) -> Option<String> {
     }
 }
 
-/// Whether processes of this machine can be given a negative OOM score. That takes `CAP_SYS_RESOURCE`, which some
-/// virtual machines withhold; the Engine then fails to start the container.
+/// Whether processes on this machine can get a negative OOM score. That needs `CAP_SYS_RESOURCE`, which some virtual
+/// machines withhold. Without it, Docker fails to start the container.
 pub(super) fn can_lower_oom_scores() -> bool {
     const CAP_SYS_RESOURCE: u64 = 1 << 24;
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -261,8 +259,8 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
         .source
         .to_str()
         .ok_or_else(|| refused(format!("the path {} is not UTF-8", mount.source.display())))?;
-    // Since Docker 25 the mounts below a read-only one are read-only too, unless this is set. For
-    // `recursiveReadOnly` the agent has made them so in `source` already.
+    // Since Docker 25, submounts of a read-only mount are also read-only unless this is set. For `recursiveReadOnly`,
+    // the agent has already made the submounts of `source` read-only.
     let non_recursive = (mount.read_only && mount.driver.is_none()).then_some(true);
     let bind = MountBindOptions {
         propagation: propagation(mount.propagation),
@@ -270,7 +268,7 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
         ..MountBindOptions::default()
     };
     Ok(EngineMount {
-        // As a bind mount of the `Mounts` kind: a missing source is an error, not a new directory.
+        // Use `Mounts` rather than `Binds`, so that a missing source is an error instead of being created.
         typ: Some(if mount.driver.is_some() {
             MountType::VOLUME
         } else {
@@ -285,7 +283,7 @@ fn mount(mount: &crate::runtime::Mount) -> Result<EngineMount, RuntimeError> {
     })
 }
 
-/// What the Engine does by itself is none.
+/// Docker's propagation mode. `None` leaves Docker's default, which is no propagation.
 const fn propagation(wanted: Propagation) -> Option<MountBindOptionsPropagationEnum> {
     match wanted {
         Propagation::None => None,
@@ -294,7 +292,7 @@ const fn propagation(wanted: Propagation) -> Option<MountBindOptionsPropagationE
     }
 }
 
-/// Files that [`super::logs`] can read, whatever the Engine's own settings say.
+/// Forces uncompressed `json-file` logs, which [`super::logs`] can read, whatever the daemon's defaults are.
 fn json_file_log() -> HostConfigLogConfig {
     let config = [
         ("max-size", LOG_FILE_SIZE),
@@ -308,7 +306,7 @@ fn json_file_log() -> HostConfigLogConfig {
     }
 }
 
-/// Whether a container is well is for the pod's probes to say, not for the image.
+/// Disables the image's health check. The pod's probes determine health.
 fn no_healthcheck() -> HealthConfig {
     HealthConfig {
         test: Some(vec!["NONE".to_owned()]),
@@ -316,7 +314,7 @@ fn no_healthcheck() -> HealthConfig {
     }
 }
 
-/// Restarting is the agent's decision, after its own back-off.
+/// Disables Docker's restart policy. The agent restarts containers itself, with backoff.
 fn never_restart() -> RestartPolicy {
     RestartPolicy {
         name: Some(RestartPolicyNameEnum::NO),
@@ -324,12 +322,12 @@ fn never_restart() -> RestartPolicy {
     }
 }
 
-/// The Engine counts in signed numbers; what does not fit is no bound at all.
+/// Converts a limit to Docker's `i64`. A larger value saturates, which is effectively unlimited.
 fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// An empty collection is left out of the body.
+/// Returns `None` for an empty collection, so that it is omitted from the request.
 fn some<C: IntoIterator + Default + PartialEq>(collection: C) -> Option<C> {
     (collection != C::default()).then_some(collection)
 }

@@ -1,4 +1,4 @@
-//! What a container takes of the disk.
+//! Measures a container's disk usage.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,14 +10,14 @@ use super::error::{Subject, within};
 use crate::runtime::{ContainerId, RuntimeError, Step};
 use crate::storage::Walk;
 
-/// The Engine looks at every file that the container has written.
+/// Timeout for the size query. Docker visits every file that the container has written.
 const TIME_MAX: Duration = Duration::from_secs(120);
 
-/// Files that are looked at between two looks at whether there are more.
+/// Number of files visited per step of a directory walk.
 const FILES: usize = 2000;
 
-/// What it wrote to its own file system, to volumes that its image declares, to its logs and to the files
-/// that the Engine keeps for it (`/etc/hosts`), in bytes.
+/// A container's disk usage in bytes: its writable layer, the volumes that its image declares, its logs, and the files
+/// that Docker keeps for it (such as `/etc/hosts`).
 pub(super) async fn used(docker: &Docker, id: &ContainerId) -> Result<i64, RuntimeError> {
     let options = InspectContainerOptions { size: true };
     let call = docker.inspect_container(&id.0, Some(options));

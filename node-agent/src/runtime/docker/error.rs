@@ -1,4 +1,4 @@
-//! The Engine's refusals and failures, told apart.
+//! Converts Docker client errors to [`RuntimeError`].
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use bollard::errors::Error;
 
 use crate::runtime::{RuntimeError, Step};
 
-/// What a call was about, for the errors that name it.
+/// The object of a Docker call, used to classify and describe its errors.
 #[derive(Clone, Copy)]
 pub(super) enum Subject<'a> {
-    /// Nothing in particular.
+    /// The daemon as a whole.
     Engine,
     /// An existing sandbox or container, by its id.
     Existing(&'a str),
@@ -17,7 +17,7 @@ pub(super) enum Subject<'a> {
     New { name: &'a str, image: &'a str },
 }
 
-/// Waits for an answer of the Engine, but not for longer than `limit`.
+/// Awaits a Docker call with the timeout `limit`, and classifies its error.
 pub(super) async fn within<T>(
     step: Step,
     subject: Subject<'_>,
@@ -30,11 +30,11 @@ pub(super) async fn within<T>(
     }
 }
 
-/// Says what an error of the client means for the step that was tried.
+/// Converts a client error to a [`RuntimeError`] for `step`.
 pub(super) fn classify(step: Step, subject: Subject<'_>, err: Error) -> RuntimeError {
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "the client's many errors of encoding and decoding all mean the same to us"
+        reason = "all of the client's encoding and decoding errors are handled alike"
     )]
     match err {
         Error::DockerResponseServerError {
@@ -67,7 +67,7 @@ fn refused(step: Step, subject: Subject<'_>, status: u16, message: String) -> Ru
                 image: image.to_owned(),
             }
         }
-        // A conflict of names, and not of options: the Engine answers 409 or 400 to those as well.
+        // Check the message too: Docker also responds with 409 (or 400) to conflicting options.
         (409, Subject::New { name, .. }) if message.contains("is already in use") => {
             RuntimeError::NameTaken {
                 step,
@@ -79,7 +79,7 @@ fn refused(step: Step, subject: Subject<'_>, status: u16, message: String) -> Ru
             id: id.to_owned(),
             message,
         },
-        // "is not running", "is not paused", "removal is already in progress".
+        // Docker uses 409 for "is not running", "is not paused" and "removal is already in progress".
         (409, Subject::Existing(id)) => RuntimeError::Gone {
             step,
             id: id.to_owned(),
@@ -116,7 +116,7 @@ mod tests {
                 409,
                 "Conflict. The container name \"/x\" is already in use by container \"y\".",
                 new,
-                "create container: the name \"skiff_n1_a_b_c_1_0\" is taken",
+                "create container: the name \"skiff_n1_a_b_c_1_0\" is already in use",
             ),
             (
                 "sandbox lost",
@@ -137,14 +137,14 @@ mod tests {
                 404,
                 "No such container: abc",
                 old,
-                "create container: abc is gone: No such container: abc",
+                "create container: abc is stopped or removed: No such container: abc",
             ),
             (
                 "not running",
                 409,
                 "Container abc is not running",
                 old,
-                "create container: abc is gone: Container abc is not running",
+                "create container: abc is stopped or removed: Container abc is not running",
             ),
             ("bad", 400, "invalid mount", new, "invalid mount"),
             (

@@ -1,4 +1,4 @@
-//! What the Engine tells of by itself.
+//! Subscribes to Docker's container events.
 
 use std::collections::HashMap;
 
@@ -11,12 +11,12 @@ use super::error::{Subject, classify};
 use super::names::{Owner, UID};
 use crate::runtime::{Answers, ContainerId, RuntimeError, Step, Wake};
 
-/// The changes that can alter what a list shows.
+/// The events that can change the result of a list.
 const EVENTS: [&str; 5] = ["create", "start", "oom", ENDED, "destroy"];
-/// The one that says that a container's process is gone.
+/// The event for a container's exit.
 const ENDED: &str = "die";
 
-/// Wake-ups for this node's containers, from now on and for as long as the Engine is there.
+/// Wake-ups for this node's containers, from now until the connection to Docker ends.
 pub(super) fn events(docker: &Docker, owner: &Owner) -> Answers<Wake> {
     let mut filters: HashMap<&str, Vec<String>> = owner.filter();
     filters.insert("type", vec!["container".to_owned()]);
@@ -38,7 +38,7 @@ fn wake(event: EventMessage) -> Option<Wake> {
     })
 }
 
-/// The stream up to and including its first error.
+/// Ends a stream after its first error.
 fn until_error<T: Send + 'static>(
     stream: impl Stream<Item = Result<T, RuntimeError>> + Send + 'static,
 ) -> Answers<T> {

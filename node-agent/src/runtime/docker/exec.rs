@@ -1,5 +1,5 @@
-//! Commands in containers. The Engine has no call that ends one: a command that nobody waits for any
-//! more is ended through the kernel, with all that it has started.
+//! Runs commands in containers. Docker has no call to kill an exec, so a command that times out or is abandoned is
+//! killed with signals, along with its descendants.
 
 pub(super) mod family;
 
@@ -17,17 +17,17 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::error::{Subject, classify, within};
 use crate::runtime::{ContainerId, EXEC_OUTPUT_MAX, ExecOutcome, ExecSpec, RuntimeError, Step};
 
-/// Setting up a command or asking how it ended; the command's own time is the caller's.
+/// Timeout for the Docker calls that create, start or inspect an exec. The caller sets the command's own timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The Engine closes a command's output a moment before it knows the exit code.
+/// Interval for polling the exit code. Docker closes a command's output shortly before it has the code.
 pub(super) const EXIT_CODE_POLL: Duration = Duration::from_millis(10);
 
-/// How often it is looked for a command that is to be ended: a busy Engine may start it only now.
+/// How many times to check for the PID of a command that must be killed. A busy daemon may start the command late.
 const LOOKS: usize = 30;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs a command in a container. It has ended when this returns, or will be ended at once; also if
-/// nobody waits for this to return.
+/// Runs a command in a container. If it is still running when this returns or is cancelled, it is killed in the
+/// background.
 pub(super) async fn exec(
     docker: &Docker,
     id: &ContainerId,
@@ -41,7 +41,8 @@ pub(super) async fn exec(
         cmd: Some(spec.command.clone()),
         ..CreateExecOptions::default()
     };
-    // The Engine answers both calls before the command runs: a late answer is not the command's.
+    // Docker responds to both calls before the command runs. A slow response is therefore a Docker timeout, not a
+    // command timeout.
     let limit = spec.timeout.min(CALL_TIMEOUT);
     let create = docker.create_exec(&id.0, request);
     let exec = within(Step::Exec, subject, limit, create).await?.id;
@@ -80,7 +81,7 @@ pub(super) async fn exec(
     }
 }
 
-/// The start of a command's output; all of it is read, so that the command never blocks on us.
+/// Returns the start of a command's output. Reads all of it, so that the command never blocks on a full pipe.
 async fn collect(
     mut output: impl Stream<Item = Result<LogOutput, Error>> + Unpin,
 ) -> Result<Bytes, Error> {
@@ -93,12 +94,12 @@ async fn collect(
     Ok(kept.freeze())
 }
 
-/// A command that may run; it is ended when this is dropped.
+/// Guard that kills the command when dropped, unless it is known to have exited.
 struct Unfinished(Option<Command>);
 
 struct Command {
     docker: Docker,
-    /// The Engine's id of it.
+    /// Docker's exec ID.
     exec: String,
     container: ContainerId,
 }
@@ -115,7 +116,7 @@ impl Unfinished {
 
 impl Drop for Unfinished {
     fn drop(&mut self) {
-        // Without a tokio the agent is ending, and its containers are left as they are.
+        // Without a tokio runtime the agent is shutting down, and it leaves its containers untouched.
         if let (Some(command), Ok(tokio)) = (self.0.take(), Handle::try_current()) {
             tokio.spawn(command.end());
         }
@@ -129,10 +130,10 @@ impl Command {
             let subject = Subject::Existing(&self.container.0);
             let found = match within(Step::Exec, subject, CALL_TIMEOUT, inspect).await {
                 Ok(found) => found,
-                // The container has ended, and everything in it.
+                // The container has exited, and the command with it.
                 Err(RuntimeError::Gone { .. }) => return,
                 Err(error) => {
-                    tracing::debug!(%error, "the engine does not say whether a command runs");
+                    tracing::debug!(%error, "cannot check whether the command is still running");
                     sleep(LOOK_PAUSE).await;
                     continue;
                 }
@@ -141,7 +142,7 @@ impl Command {
             match (found.running, found.exit_code, pid.filter(|pid| *pid != 0)) {
                 (Some(true), _, Some(pid)) => return self.kill(pid).await,
                 (_, Some(_), _) => return,
-                // It has not been started yet.
+                // The command has not started yet.
                 _ => sleep(LOOK_PAUSE).await,
             }
         }
@@ -153,10 +154,10 @@ impl Command {
         let ended = tokio::task::spawn_blocking(move || family::end(pid, &id.0)).await;
         match ended {
             Ok(0) => tracing::debug!(
-                %container, pid, "a command that took too long cannot be seen from here, it runs on"
+                %container, pid, "cannot kill a timed-out command: its process is not visible to the agent"
             ),
-            Ok(processes) => tracing::debug!(%container, processes, "ended a command"),
-            Err(error) => tracing::error!(%error, "ending a command broke off"),
+            Ok(processes) => tracing::debug!(%container, processes, "killed a command"),
+            Err(error) => tracing::error!(%error, "the task that kills a command failed"),
         }
     }
 }

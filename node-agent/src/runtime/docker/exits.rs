@@ -1,7 +1,6 @@
-//! The ends of containers' processes, as the kernel tells of them. The Engine tells of them too, some
-//! twenty milliseconds later: for so long a service would go on sending to somebody who refuses.
-//! An Engine that is away tells of nothing.
-//! Where a process cannot be seen from here the Engine's word is all there is.
+//! Detects container exits through pidfds. Docker's event arrives about 20 ms later, during which a service would still
+//! send to a closed port, and it never arrives while Docker is down. If a process is not visible to the agent, only
+//! Docker's event reports its exit.
 
 use std::os::fd::OwnedFd;
 
@@ -14,13 +13,13 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::runtime::ContainerId;
 
-/// Ends that wait for the agent to look: of more it looks anyway, since each is a reason to.
+/// Capacity of the queue of exits. Overflow is harmless, because any queued exit makes the agent list all containers.
 const WAITING_MAX: usize = 256;
 
-/// The watch over one process; dropping it ends it.
+/// The task that watches one process. Dropping the handle stops it.
 pub(super) type Watched = AbortOnDropHandle<()>;
 
-/// Tells of ends.
+/// Broadcasts container exits.
 #[derive(Clone, Debug)]
 pub(super) struct Exits(broadcast::Sender<ContainerId>);
 
@@ -31,19 +30,18 @@ impl Default for Exits {
 }
 
 impl Exits {
-    /// Watches a container's process and tells of its end; nothing if there is no such
-    /// process, or it is not that container's: numbers of processes come again, and those of an
-    /// Engine in another namespace are not ours.
+    /// Watches a container's main process and broadcasts its exit. Returns `None` if the process does not exist or is
+    /// not in the container: PIDs are reused, and Docker may be in another PID namespace.
     pub(super) fn watch(&self, container: ContainerId, pid: i32) -> Option<Watched> {
         let process = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
-        // Read after it was opened: if its number was another's by then, so is what is read here.
+        // Check the cgroup after opening the pidfd, so that a PID reused before the open is detected.
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
         if !groups.contains(&*container.0) {
             return None;
         }
         #[expect(
             deprecated,
-            reason = "its successor is for callers who may write `unsafe`; an owned descriptor needs none"
+            reason = "the replacement is unsafe; an owned descriptor meets its requirements"
         )]
         let process = AsyncFd::with_interest(process, Interest::READABLE).ok()?;
         let ends = self.0.clone();
@@ -52,7 +50,7 @@ impl Exits {
         ))))
     }
 
-    /// The ends from now on.
+    /// A stream of the exits from now on.
     pub(super) fn ends(&self) -> impl Stream<Item = ContainerId> + use<> {
         stream::unfold(self.0.subscribe(), |mut ends| async move {
             loop {
@@ -71,9 +69,9 @@ async fn tell(
     ends: broadcast::Sender<ContainerId>,
     container: ContainerId,
 ) {
-    // A process that has ended can be waited for, which is to say that it can be read.
+    // A pidfd becomes readable when its process exits.
     if process.readable().await.is_ok() {
-        // An error means that nobody listens.
+        // Sending fails only if there are no subscribers.
         drop(ends.send(container));
     }
 }

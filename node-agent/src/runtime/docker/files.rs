@@ -1,4 +1,5 @@
-//! The files of an image. The Engine shows only those of a container, so one is made that never starts.
+//! Exports the files of an image. Docker can export only a container's file system, so this creates a container that is
+//! never started.
 
 use std::io;
 
@@ -12,7 +13,7 @@ use super::error::{Subject, classify, within};
 use super::names::Owner;
 use crate::runtime::{Archive, Container, ContainerId, RuntimeError, SandboxId, Step};
 
-/// Makes the container and begins to read its files.
+/// Creates the container and starts streaming its files.
 pub(super) async fn of_image(
     docker: &Docker,
     owner: &Owner,
@@ -23,7 +24,7 @@ pub(super) async fn of_image(
     let options = CreateContainerOptionsBuilder::default().name(&name).build();
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
-        // An image of mere files has no program, and the Engine wants one.
+        // Docker requires a command, and a data-only image has none.
         entrypoint: Some(vec!["/".to_owned()]),
         labels: Some(owner.container_labels(container, &SandboxId("".into()), "")),
         host_config: Some(HostConfig {

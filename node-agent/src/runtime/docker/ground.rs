@@ -1,7 +1,7 @@
-//! What every pod of the node needs: its network and the pause image.
+//! Sets up what every pod on the node needs: the pod network and the pause image.
 //!
-//! Both are looked up once and remembered; [`Ground::forget`] makes the next sandbox look again,
-//! which is how the agent recovers from an Engine that has lost them.
+//! Both are checked once and cached. [`Ground::forget`] makes the next sandbox check again, which is how the agent
+//! recovers if Docker has lost them.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -15,12 +15,12 @@ use super::network::{self, PREPARE_TIMEOUT, Ready};
 use super::pause;
 use crate::runtime::{NetworkSpec, RuntimeError, Step};
 
-/// What is known to be there, and what was asked for.
+/// The desired network, and the cached state of the network and the pause image.
 #[derive(Debug, Default)]
 pub(super) struct Ground {
-    // A std mutex: held for a copy of a few strings, never across an await.
+    // A std mutex: held only to copy a few strings, never across an await.
     known: Mutex<Known>,
-    /// One preparation at a time, or two sandboxes would make two networks.
+    /// Serializes the setup. Otherwise two sandboxes could each create a network.
     preparing: tokio::sync::Mutex<()>,
 }
 
@@ -32,7 +32,7 @@ struct Known {
 }
 
 impl Ground {
-    /// Makes the network, and brings the pause image in beside it.
+    /// Sets the desired network, creates it, and loads the pause image concurrently.
     pub(super) async fn prepare(
         &self,
         docker: &Docker,
@@ -48,7 +48,7 @@ impl Ground {
         self.network(docker, owner).await
     }
 
-    /// The network that was asked for, with the pause image; made again if it was forgotten.
+    /// Returns the pod network. Unless both are cached, first ensures that the network and the pause image exist.
     pub(super) async fn network(
         &self,
         docker: &Docker,
@@ -64,7 +64,7 @@ impl Ground {
         let ((), ready) = tokio::try_join!(image, network::ensure(docker, owner, &wanted))?;
         self.know(|known| {
             known.has_image = true;
-            // Another network may have been asked for meanwhile.
+            // Cache the result only if the desired network has not changed meanwhile.
             if known.wanted == Some(wanted) {
                 known.network = Some(ready.clone());
             }
@@ -72,7 +72,7 @@ impl Ground {
         Ok(ready)
     }
 
-    /// Brings the pause image in: all that a pod on the machine's own network needs.
+    /// Ensures that the pause image is loaded. A host-network pod needs nothing else.
     pub(super) async fn image(&self, docker: &Docker) -> Result<(), RuntimeError> {
         let _one_at_a_time = self.preparing.lock().await;
         if self.know(|known| known.has_image) {
@@ -83,7 +83,7 @@ impl Ground {
         Ok(())
     }
 
-    /// Makes the next sandbox look again.
+    /// Clears the cache, so that the next sandbox checks the network and the image again.
     pub(super) fn forget(&self) {
         self.know(|known| {
             known.network = None;
@@ -110,7 +110,7 @@ async fn load_pause_image(docker: &Docker) -> Result<(), RuntimeError> {
     let arch = version.arch.unwrap_or_default();
     let archive = pause::archive(&arch).ok_or_else(|| RuntimeError::Refused {
         step,
-        message: format!("there is no pause program for the architecture {arch:?}"),
+        message: format!("no pause image is available for the architecture {arch:?}"),
     })?;
     let archive = archive.map_err(|err| RuntimeError::Unreadable {
         step,

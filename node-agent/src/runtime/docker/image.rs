@@ -1,4 +1,4 @@
-//! Images: looking at them and fetching them.
+//! Inspects and pulls images.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use super::error::{Subject, classify, within};
 use super::incomplete;
 use crate::runtime::{Credentials, ImageInfo, ImageSummary, Progress, RuntimeError, Step};
 
-/// Looking at an image reads the Engine's memory.
+/// Timeout for inspecting an image, which only reads Docker's memory.
 pub(super) const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A pull may take any time as long as it moves; unpacking one large layer is the longest silence.
+/// A pull has no total timeout, only this one between progress messages. It must cover the unpacking of a large layer.
 const PULL_SILENCE_MAX: Duration = Duration::from_secs(300);
-/// Bytes of an image's name: the limit of the reference grammar, with room for a digest.
+/// Maximum length of an image name in bytes: the limit of the reference grammar plus a digest.
 const NAME_MAX: usize = 512;
 
-/// The image under that name, if the Engine has it.
+/// Inspects an image. Returns `None` if Docker does not have it.
 pub(super) async fn inspect(
     docker: &Docker,
     image: &str,
@@ -56,7 +56,7 @@ pub(super) async fn inspect(
     }
 }
 
-/// Fetches an image and looks at it.
+/// Pulls an image and inspects it.
 pub(super) async fn pull(
     docker: &Docker,
     image: &str,
@@ -76,7 +76,7 @@ pub(super) async fn pull(
     let docker = match credentials {
         None => docker.clone(),
         Some(credentials) => with_credentials(docker, credentials)
-            .map_err(|_| failed("the registry credentials cannot be sent".to_owned()))?,
+            .map_err(|_| failed("cannot encode the registry credentials".to_owned()))?,
     };
     let mut news = std::pin::pin!(docker.create_image(Some(options), None, None));
     let mut layers = Layers::default();
@@ -102,10 +102,10 @@ pub(super) async fn pull(
         }
     }
     let found = inspect(&docker, image).await?;
-    found.ok_or_else(|| failed("the image is not there after its pull".to_owned()))
+    found.ok_or_else(|| failed("the image is missing after the pull completed".to_owned()))
 }
 
-/// Bytes of each layer that is being fetched, as the Engine tells them: here, and in all.
+/// Download progress per layer: bytes received and total bytes.
 #[derive(Default)]
 struct Layers(BTreeMap<String, (u64, u64)>);
 
@@ -133,8 +133,8 @@ impl Layers {
     }
 }
 
-/// A client that sends the credentials by itself. The library's own way uses the alphabet of
-/// base64 that the Engine does not read, and the Engine then pulls without any credentials.
+/// A client that sets the `X-Registry-Auth` header itself. bollard does not use the URL-safe base64 that Docker
+/// expects, and Docker then pulls without credentials.
 fn with_credentials(
     docker: &Docker,
     credentials: &Credentials,
@@ -155,7 +155,7 @@ fn with_credentials(
     }))
 }
 
-/// Refuses what would be another path of the Engine's API. The Engine judges the rest.
+/// Rejects names that could change the path of the Docker API request. Docker validates the rest.
 fn check_name(image: &str) -> Result<(), RuntimeError> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
     let segments = image.split('/');
@@ -169,7 +169,8 @@ fn check_name(image: &str) -> Result<(), RuntimeError> {
     })
 }
 
-/// A name without its tag or digest, and that. Without either the Engine would fetch every tag.
+/// Splits a reference into its name and its digest or tag. Defaults to `latest`, because Docker would otherwise pull
+/// every tag.
 fn split(image: &str) -> (&str, &str) {
     let ImageName { name, tag, digest } = ImageName::parse(image);
     (name, digest.or(tag).unwrap_or("latest"))

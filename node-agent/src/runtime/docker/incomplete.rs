@@ -1,9 +1,9 @@
-//! Inspects an image that Docker runs but does not describe.
+//! Inspects an image that Docker can run but for which it returns incomplete data.
 //!
-//! The containerd image store does not download a layer that it has already unpacked from another
-//! compression. Before Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty
-//! configuration. Taking that at face value would run the image as root where a pod sets only
-//! `runAsGroup`, so its user is read from a container that is created and never started.
+//! The containerd image store does not download a layer that it has already unpacked from another compression. Before
+//! Docker 29.1.2, inspecting such an image returns an empty `RootFS` and an empty configuration. Trusting that would
+//! run the image as root if a pod sets only `runAsGroup`. The image's user is therefore read from a container that is
+//! created but never started.
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -13,10 +13,11 @@ use bollard::query_parameters::{
 };
 use tokio::sync::Mutex;
 
-/// Always the same, so that a container left by an interrupted inspection is removed by the next one.
+/// The name of the temporary container. It is fixed, so that the next inspection removes one left by an interrupted
+/// inspection.
 const NAME: &str = "skiff-image-inspection";
 
-/// Held while the name is in use.
+/// Serializes inspections, because they share the container name.
 static IN_USE: Mutex<()> = Mutex::const_new(());
 
 /// The image's id, names, size and user.

@@ -1,5 +1,5 @@
-//! What agents of any cluster have made on an Engine: found by their labels, and removed.
-//! An agent itself uses [`DockerRuntime`](super::DockerRuntime), which sees nobody else's.
+//! Finds and removes the containers and networks that agents of any cluster have created, by their labels. Agents
+//! themselves use [`DockerRuntime`](super::DockerRuntime), which sees only its own node's.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -20,25 +20,25 @@ use crate::machine::Whose;
 use crate::machine::traces::{Made, What};
 use crate::runtime::{RuntimeError, Step};
 
-/// How long containers get between the signal to stop and their end, in seconds. Who removes a node
-/// waits for it; whatever needs longer is to be drained before.
+/// Grace period between the stop signal and SIGKILL, in seconds. It is short because the user is waiting. Pods that
+/// need longer should be drained first.
 const GRACE_SECONDS: i32 = 2;
 
-/// Containers ended at once: most of the time they only wait for their grace to pass.
+/// Containers stopped concurrently. Most of the time is spent waiting for the grace period.
 const AT_ONCE: usize = 16;
 
-/// How often it is looked for what is left. The Engine may still carry out what an agent asked of it
-/// last, and refuses networks whose last container is not quite gone.
+/// Maximum cleanup rounds. Docker may still be executing an agent's last requests, and refuses to remove a network
+/// until its last container is fully removed.
 const ROUNDS: usize = 20;
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 
-/// An Engine, as somebody sees it who is no agent.
+/// A Docker client for cleanup, not tied to any agent.
 pub(crate) struct Left {
     docker: Docker,
     host: String,
 }
 
-/// One container or network that somebody made.
+/// A container or network that an agent created.
 struct Found {
     id: String,
     whose: Whose,
@@ -47,19 +47,19 @@ struct Found {
 }
 
 impl Left {
-    /// Finds the Engine's socket.
+    /// Creates the client.
     ///
     /// # Errors
-    /// There is none, or that is no address of a socket.
+    /// The socket does not exist, or `host` is not a Unix socket address.
     pub(crate) fn connect(host: &str) -> Result<Self, RuntimeError> {
         let (docker, host) = (open(host)?, host.to_owned());
         Ok(Self { docker, host })
     }
 
-    /// Everything that agents have made.
+    /// Lists all containers and networks that agents have created.
     ///
     /// # Errors
-    /// The Engine does not answer.
+    /// Docker does not respond.
     pub(crate) async fn made(&self) -> Result<Vec<Made>, RuntimeError> {
         let mut found = self.containers().await?;
         found.extend(self.networks().await?);
@@ -71,10 +71,10 @@ impl Left {
         Ok(made.collect())
     }
 
-    /// The ranges of all networks of the Engine, whoever made them.
+    /// The subnets of all Docker networks, including those that Skiff did not create.
     ///
     /// # Errors
-    /// The Engine does not answer.
+    /// Docker does not respond.
     pub(crate) async fn ranges(&self) -> Result<Vec<String>, RuntimeError> {
         let ranges = |network: Network| {
             let config = network.ipam.and_then(|ipam| ipam.config);
@@ -91,17 +91,17 @@ impl Left {
             .collect())
     }
 
-    /// Ends and removes all that some agents have made, containers first.
+    /// Stops and removes the containers of the given agents, then their networks.
     ///
     /// # Errors
-    /// The Engine does not answer, or refuses something again and again.
+    /// Docker does not respond, or a removal fails in every round.
     pub(crate) async fn remove(&self, of: &[Whose]) -> Result<(), RuntimeError> {
         let is_theirs = |found: &Found| of.contains(&found.whose);
         let mut last = Ok(());
         for _ in 0..ROUNDS {
             let mut found = self.containers().await?;
             found.retain(is_theirs);
-            // Sandboxes last: the others would lose their network while they end.
+            // Remove sandboxes last, so that the other containers keep their network while they shut down.
             let (sandboxes, others): (Vec<_>, Vec<_>) =
                 found.into_iter().partition(|found| found.is_sandbox);
             let mut networks = self.networks().await?;
@@ -123,7 +123,7 @@ impl Left {
         last
     }
 
-    /// Stops and removes containers; the last error, if there is one.
+    /// Stops and removes all `containers`. Returns the last error, if any.
     async fn end(&self, containers: &[Found]) -> Result<(), RuntimeError> {
         let ended = stream::iter(containers)
             .map(|found| self.end_one(found))
@@ -138,9 +138,9 @@ impl Left {
                 .t(GRACE_SECONDS)
                 .build();
             let stop = self.docker.stop_container(&found.id, Some(grace));
-            // Whatever does not stop is removed by force.
+            // If stopping fails, the forced removal below kills the container.
             if let Err(error) = within(Step::StopContainer, subject, END_TIMEOUT, stop).await {
-                tracing::debug!(%error, id = found.id, "does not stop");
+                tracing::debug!(%error, id = found.id, "cannot stop container; removing it by force");
             }
         }
         let force = RemoveContainerOptionsBuilder::default().force(true).v(true);
@@ -182,7 +182,7 @@ impl Left {
     }
 }
 
-/// A thing whose labels say whose it is.
+/// Builds a [`Found`] from labels. Returns `None` unless they identify an agent.
 fn found(id: Option<String>, labels: &Labels, what: What) -> Option<Found> {
     Some(Found {
         id: id?,

@@ -1,9 +1,8 @@
-//! What runs on this node, as the Engine tells it.
+//! Lists this node's sandboxes and containers from Docker.
 //!
-//! One list call shows all containers but not when they started or how they ended; that takes an
-//! inspection of each. A container moves only from created to running to exited, so the answer is
-//! kept per container and state: a settled node costs one call per pass. Only those that were created
-//! and not started are looked at each time: their start may have failed.
+//! The list call omits start times and exit details, which need one inspection per container. A container only moves
+//! from created to running to exited, so inspections are cached per container and phase, and a stable node needs one
+//! call per pass. Created containers are inspected on every pass, because their start may have failed.
 
 mod read;
 mod starting;
@@ -35,15 +34,15 @@ use read::{ip, network_mode, phase, state};
 use starting::Starting;
 use unread::Unread;
 
-/// The Engine lists a thousand containers in well under a second unless it is starved.
+/// Timeout for the list call. Unless it is overloaded, Docker lists 1,000 containers in well under a second.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// An inspection takes milliseconds; of a container that the Engine has locked up it never ends, and
-/// the others wait for it.
+/// Timeout for an inspection. It normally takes milliseconds, but hangs forever on a container that Docker has
+/// deadlocked, which delays the whole list.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Inspections under way at once; each is a short read of the Engine's memory.
+/// Maximum concurrent inspections. Each is a short read of Docker's memory.
 const INSPECTIONS: usize = 8;
 
-/// How far a container is, as the list shows it.
+/// A container's phase according to the list call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Created,
@@ -51,31 +50,31 @@ enum Phase {
     Exited,
 }
 
-/// What inspections found, by container. Nothing in it outlives its container in the list.
+/// Cache of inspection results. An entry is dropped when its container is no longer listed.
 #[derive(Debug, Default)]
 pub(super) struct Details {
-    // A std mutex: held for reading or replacing the map, never across an await.
+    // A std mutex: held only to read or replace the map, never across an await.
     known: Mutex<HashMap<Arc<str>, Detail>>,
     pub(super) starting: Starting,
     unread: Unread,
     exits: Exits,
 }
 
-/// What one inspection found.
+/// The result of one inspection.
 #[derive(Clone, Debug)]
 struct Detail {
     phase: Phase,
     state: ContainerState,
     resources: Resources,
     pid: Option<i32>,
-    /// While its process is watched.
+    /// Keeps the watch on the container's process alive.
     _watched: Option<Arc<Watched>>,
 }
 
-/// What is shown of a container, and what is remembered of it.
+/// The state to report for a container, and the inspection result to cache.
 type Seen = (ContainerState, Option<Detail>);
 
-/// A container of the list whose state is still to be found.
+/// A listed container whose detailed state is not known yet.
 struct Listed {
     id: Arc<str>,
     phase: Phase,
@@ -88,7 +87,7 @@ struct Listed {
     created_at: Millis,
 }
 
-/// Everything that carries this node's labels.
+/// Lists all sandboxes and containers with this node's labels.
 pub(super) async fn list(
     docker: &Docker,
     owner: &Owner,
@@ -115,11 +114,11 @@ pub(super) async fn list(
     })
 }
 
-/// Puts one container of the Engine where it belongs; what we cannot read is left alone.
+/// Adds a Docker container to `sandboxes` or `listed`, according to its labels. Skips it if they are incomplete.
 fn sort(summary: ContainerSummary, sandboxes: &mut Vec<ObservedSandbox>, listed: &mut Vec<Listed>) {
     let identity = summary.labels.as_ref().and_then(Identity::parse);
     let (Some(id), Some(identity)) = (summary.id.as_deref().map(Arc::from), identity) else {
-        tracing::debug!(id = ?summary.id, "a container carries this node's labels but not all of them");
+        tracing::debug!(id = ?summary.id, "ignoring a container of this node with incomplete labels");
         return;
     };
     let created_at = Millis(summary.created.unwrap_or_default().saturating_mul(1000));
@@ -157,18 +156,18 @@ fn sort(summary: ContainerSummary, sandboxes: &mut Vec<ObservedSandbox>, listed:
 }
 
 impl Details {
-    /// Has a container looked at again: its bounds have changed. A list that is under way may bring back
-    /// what it knew before; then the bounds are changed once more.
+    /// Drops a container's cached inspection after a resize. A concurrent list may restore the old limits to the cache,
+    /// in which case the resize is simply repeated.
     pub(super) fn forget(&self, id: &str) {
         self.lock().remove(id);
     }
 
-    /// The main process of a container.
+    /// The PID of a container's main process.
     pub(super) fn pid(&self, id: &str) -> Option<i32> {
         self.lock().get(id)?.pid
     }
 
-    /// The ends of the containers that were listed as running.
+    /// A stream of the exits of containers that were listed as running.
     pub(super) fn ends(&self) -> impl Stream<Item = ContainerId> + use<> {
         self.exits.ends()
     }
@@ -179,7 +178,7 @@ impl Details {
         listed: Vec<Listed>,
     ) -> Result<Vec<ObservedContainer>, RuntimeError> {
         let ids: HashSet<_> = listed.iter().map(|listed| Arc::clone(&listed.id)).collect();
-        // It stays as it is until the end: a list may fail, and two may be under way.
+        // Work on a copy and replace the cache at the end: this list may fail, or run concurrently with another.
         let known = self.lock().clone();
         let found: Vec<_> = stream::iter(listed)
             .map(|listed| async {
@@ -206,8 +205,8 @@ impl Details {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Says in which state a container is; `None` if it has been removed since it was listed. Only
-    /// an Engine that is away is a failure: one that is there lists the others.
+    /// Determines a container's state. Returns `None` if it was removed after being listed. Fails only if Docker is
+    /// unreachable, so that one bad container does not hide the others.
     async fn look(
         &self,
         docker: &Docker,
@@ -227,12 +226,12 @@ impl Details {
                 Err(error) => self.unread.note(listed, &error),
             }
         }
-        // What is remembered stays: it holds for the phase before.
+        // Keep the cached entry. It is still valid for the container's previous phase.
         let before = known.map(|known| &known.state);
         Ok(Some((self.unread.stand_in(listed, before), known.cloned())))
     }
 
-    /// Looks at a container; `None` if it has been removed since it was listed.
+    /// Inspects a container and watches its process. Returns `None` if it was removed after being listed.
     async fn detail(
         &self,
         docker: &Docker,
@@ -261,7 +260,8 @@ impl Details {
 }
 
 impl Detail {
-    /// That a container was not started is never remembered: its start may fail unseen.
+    /// Returns the state and the entry to cache. `Created` is never cached, because a failed start does not change the
+    /// listed phase.
     fn seen(self) -> Seen {
         let state = self.state.clone();
         let lasts = state != ContainerState::Created;
@@ -286,7 +286,7 @@ impl Listed {
     }
 }
 
-/// The address of a sandbox on the node's network.
+/// The address of a sandbox on the pod network.
 pub(super) async fn sandbox_ip(
     docker: &Docker,
     id: &SandboxId,
@@ -296,8 +296,8 @@ pub(super) async fn sandbox_ip(
     Ok(ip(settings.and_then(|settings| settings.networks).as_ref()))
 }
 
-/// Whether the containers of a sandbox can share its memory. Those of older agents keep it for themselves, and
-/// their pods go on.
+/// Whether containers can join the sandbox's IPC namespace. Sandboxes created by older agents do not allow it, and
+/// their pods must keep working.
 pub(super) async fn lends_memory(docker: &Docker, id: &SandboxId) -> Result<bool, RuntimeError> {
     let found = inspect(docker, &id.0).await?;
     let mode = found
@@ -306,7 +306,7 @@ pub(super) async fn lends_memory(docker: &Docker, id: &SandboxId) -> Result<bool
     Ok(matches!(mode.as_deref(), Some("shareable" | "host")))
 }
 
-/// All about a container; `None` if it has been removed since it was listed.
+/// Inspects a container. Returns `None` if it was removed after being listed.
 async fn inspect(
     docker: &Docker,
     id: &str,

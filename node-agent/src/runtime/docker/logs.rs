@@ -1,6 +1,5 @@
-//! A container's log, read from the files in which the Engine keeps it. The Engine's own stream loses
-//! lines and repeats others when one file follows another (moby #37646), and takes every piece of a long
-//! line for a line of its own (moby #37681).
+//! Reads a container's log directly from Docker's log files. Docker's own log stream loses and repeats lines at
+//! rotation (moby #37646), and treats each part of a long line as a separate line (moby #37681).
 
 mod files;
 mod lines;
@@ -18,18 +17,18 @@ use crate::runtime::{Answers, ContainerId, LogChunk, LogOptions, RuntimeError, S
 use files::Files;
 use lines::Lines;
 
-/// Chunks that wait for a client.
+/// Capacity of the queue of chunks for the client.
 const WAITING_MAX: usize = 4;
 
-/// How often to look for more.
+/// Interval for polling the log files for new data.
 const PACE: Duration = Duration::from_millis(100);
 
-/// How long to wait for an Engine that does not say whether a container runs.
+/// Delay before retrying a failed request to wait for the container's exit.
 const ENGINE_RETRY: Duration = Duration::from_secs(1);
 
 type Out = mpsc::Sender<Result<LogChunk, RuntimeError>>;
 
-/// A container's log, whole lines each with one time.
+/// Streams a container's log as whole lines, each with at most one timestamp.
 pub(super) fn logs(docker: &Docker, id: &ContainerId, options: LogOptions) -> Answers<LogChunk> {
     let (out, mut chunks) = mpsc::channel(WAITING_MAX);
     let (docker, id) = (docker.clone(), id.clone());
@@ -37,7 +36,7 @@ pub(super) fn logs(docker: &Docker, id: &ContainerId, options: LogOptions) -> An
         tokio::select! {
             read = read(&docker, &id, &options, &out) => {
                 if let Err(error) = read {
-                    // Whoever has stopped listening misses nothing.
+                    // Sending fails only if the client has disconnected.
                     drop(out.send(Err(error)).await);
                 }
             }
@@ -94,7 +93,8 @@ async fn read(
     Ok(())
 }
 
-/// Waits for a slow client, and keeps hold of the files that it has yet to read.
+/// Sends a chunk. While waiting for a slow client, keeps opening new log files, so that rotation does not delete them
+/// unread.
 async fn send(out: &Out, chunk: LogChunk, files: &mut Files) -> std::io::Result<()> {
     loop {
         match tokio::time::timeout(PACE, out.reserve()).await {
@@ -102,14 +102,14 @@ async fn send(out: &Out, chunk: LogChunk, files: &mut Files) -> std::io::Result<
                 room.send(Ok(chunk));
                 return Ok(());
             }
-            // Nobody listens any more: this task is about to end.
+            // The client has disconnected, and this task is about to be cancelled.
             Ok(Err(_)) => return Ok(()),
             Err(_) => files.look().await?,
         }
     }
 }
 
-/// Until the container has ended, and all that it wrote is in its log.
+/// Waits until the container has exited and its log is complete.
 async fn end(docker: &Docker, id: &ContainerId) {
     loop {
         let mut waits = docker.wait_container(&id.0, None::<WaitContainerOptions>);

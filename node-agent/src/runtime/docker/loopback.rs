@@ -1,4 +1,5 @@
-//! TCP connections to the loopback of a sandbox. A socket stays in the network namespace in which it was made.
+//! Opens TCP connections to a sandbox's loopback interface. The socket is created in the sandbox's network namespace
+//! and stays bound to it.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,7 +15,7 @@ use super::PING_TIMEOUT;
 use super::error::{Subject, within};
 use crate::runtime::{RuntimeError, SandboxId, Step};
 
-/// Connects to a port of `127.0.0.1`, or else of `::1`.
+/// Connects to `port` on `127.0.0.1`, falling back to `::1`.
 pub(super) async fn dial(
     docker: &Docker,
     id: &SandboxId,
@@ -29,7 +30,7 @@ pub(super) async fn dial(
     );
     let dialling = async {
         let (made, sockets) = oneshot::channel();
-        // The thread ends in the pod's namespace, so it must not be one of a pool.
+        // Use a dedicated thread: it stays in the pod's namespace, so it must not return to a pool.
         std::thread::Builder::new().spawn(move || drop(made.send(sockets_in(pid, &id))))?;
         let (v4, v6) = sockets.await.map_err(io::Error::other)??;
         match (v4.connect((Ipv4Addr::LOCALHOST, port).into()).await, v6) {
@@ -51,10 +52,10 @@ pub(super) async fn dial(
     })
 }
 
-/// Moves this thread into the network of a sandbox, and makes a socket of each address family.
+/// Moves this thread into a sandbox's network namespace, and creates an IPv4 and an IPv6 socket there.
 fn sockets_in(pid: i64, sandbox: &SandboxId) -> io::Result<(TcpSocket, Option<TcpSocket>)> {
     let space = File::open(format!("/proc/{pid}/ns/net"))?;
-    // The number may be that of another process by now.
+    // Check the cgroup, because the PID may have been reused.
     if !fs::read_to_string(format!("/proc/{pid}/cgroup"))?.contains(&*sandbox.0) {
         return Err(io::Error::other(
             "the agent cannot see the sandbox's process",

@@ -1,5 +1,5 @@
-//! The names and labels by which a node finds its containers again. The labels are the truth; the
-//! names are for people, and let the Engine refuse a second copy.
+//! The names and labels of a node's containers. The labels are authoritative. The names are for humans, and make Docker
+//! reject duplicates.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -10,65 +10,65 @@ use crate::machine::Whose;
 use crate::runtime::{Container, PodRef, SandboxId};
 use crate::token::sha256_hex;
 
-/// What tells one node's containers from all others on an Engine that several agents may share.
+/// Identifies one node's containers on a Docker daemon that several agents may share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Owner {
-    /// The installation: two clusters on one Engine have two of them.
+    /// The cluster's instance name, which distinguishes clusters on the same daemon.
     pub(super) instance: String,
-    /// The node.
+    /// The node's name.
     pub(super) node: String,
-    /// The agent's data directory, for whoever finds the network after the agent is gone.
+    /// The agent's data directory. Cleanup uses it to tell whether the agent still exists.
     pub(super) home: Option<PathBuf>,
 }
 
 const INSTANCE: &str = "io.skiff.instance";
 const NODE: &str = "io.skiff.node";
-/// Only on networks.
+/// The label with the agent's data directory. Only on networks.
 const HOME: &str = "io.skiff.data-dir";
 const NAMESPACE: &str = "io.skiff.namespace";
 const POD: &str = "io.skiff.pod";
 /// The label that carries a pod's uid.
 pub(super) const UID: &str = "io.skiff.uid";
 const ATTEMPT: &str = "io.skiff.attempt";
-/// Only on containers; a sandbox is what lacks it.
+/// The label with the container's name. Sandboxes are recognized by its absence.
 const CONTAINER: &str = "io.skiff.container";
-/// Only on containers: the id of their sandbox.
+/// The label with the sandbox's ID. Only on containers.
 const SANDBOX: &str = "io.skiff.sandbox";
-/// Only on containers.
+/// The label with the hash of the container's spec. Only on containers.
 const SPEC_HASH: &str = "io.skiff.spec-hash";
-/// Only on containers: devices that no other may have.
+/// The label with the devices assigned exclusively to a container.
 const DEVICES: &str = "io.skiff.devices";
 
-/// Stands for the container's name in the name of a sandbox; no container can be called that,
-/// since Kubernetes allows no capitals.
+/// Used as the container part of a sandbox's name. It cannot collide, because Kubernetes container names are lower
+/// case.
 const SANDBOX_NAME: &str = "POD";
 
-/// Digits of the uid that go into a name: enough to tell the lives of one pod apart.
+/// Characters of the pod's UID in a name: enough to distinguish pods that reuse a name.
 const UID_DIGITS: usize = 8;
 
-/// Digits of a hash that tell the links of one machine apart.
+/// Hex digits of the hash in a bridge's name.
 const BRIDGE_DIGITS: usize = 8;
 
-/// The labels of the Engine's containers.
+/// Docker labels.
 pub(super) type Labels = HashMap<String, String>;
 
-/// What labels say about one of the Engine's containers.
+/// What a Docker container is, according to its labels.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Identity {
-    /// It is the sandbox of a pod.
+    /// A pod's sandbox.
     Sandbox {
-        /// Whose.
+        /// The pod.
         pod: PodRef,
-        /// Which.
+        /// The sandbox's attempt number.
         attempt: u32,
     },
-    /// It is a container of a pod.
+    /// A pod's container.
     Container {
-        /// Which.
+        /// Its pod, name and attempt number.
         container: Container,
-        /// The sandbox it is in.
+        /// The sandbox that it belongs to.
         sandbox: SandboxId,
-        /// What it was made from.
+        /// The hash of the spec from which it was created.
         spec_hash: Arc<str>,
     },
 }
@@ -79,7 +79,7 @@ impl Owner {
         labels([(INSTANCE, &self.instance), (NODE, &self.node)])
     }
 
-    /// The same as a filter of the Engine's API.
+    /// The Docker API filter for this node's labels.
     pub(super) fn filter(&self) -> HashMap<&'static str, Vec<String>> {
         let wanted = vec![
             format!("{INSTANCE}={}", self.instance),
@@ -88,7 +88,7 @@ impl Owner {
         HashMap::from([("label", wanted)])
     }
 
-    /// What carries the labels of any agent at all, as a filter of the Engine's API.
+    /// The Docker API filter for the labels of any agent.
     pub(super) fn anybody() -> HashMap<&'static str, Vec<String>> {
         HashMap::from([("label", vec![INSTANCE.to_owned(), NODE.to_owned()])])
     }
@@ -105,8 +105,7 @@ impl Owner {
         format!("{}-{}", self.instance, self.node)
     }
 
-    /// The name of the machine's link to that network. The kernel takes 15 letters at most, so it
-    /// can't carry the node's name.
+    /// The interface name of the node's bridge. It uses a hash, because the kernel allows only 15 characters.
     pub(super) fn bridge(&self) -> String {
         let hash = sha256_hex(self.network().as_bytes());
         format!("sk{}", hash.get(..BRIDGE_DIGITS).unwrap_or_default())
@@ -122,7 +121,7 @@ impl Owner {
         self.name(&container.pod, &container.name, container.attempt)
     }
 
-    /// `skiff_n1_shop_front-7x2kq_web_0f3a9c1d_0`: an underscore is in no Kubernetes name.
+    /// A name such as `skiff_n1_shop_front-7x2kq_web_0f3a9c1d_0`. Kubernetes names never contain the `_` separator.
     fn name(&self, pod: &PodRef, container: &str, attempt: u32) -> String {
         let Self { instance, node, .. } = self;
         let PodRef {
@@ -164,7 +163,7 @@ impl Owner {
 }
 
 impl Identity {
-    /// Reads labels back; `None` if one of ours is missing or no number where there must be one.
+    /// Parses labels. Returns `None` if a required one is missing or the attempt is not a number.
     pub(super) fn parse(labels: &Labels) -> Option<Self> {
         let get = |label: &str| {
             labels
@@ -188,21 +187,21 @@ impl Identity {
     }
 }
 
-/// The label with the devices that a container has for itself. It is never left out: one of the image would
-/// take its place.
+/// The label with a container's exclusive devices. It is set even if empty, because the container would otherwise
+/// inherit the image's label.
 pub(super) fn devices_label(devices: &[Device]) -> (String, String) {
     let names: Vec<String> = devices.iter().map(ToString::to_string).collect();
     (DEVICES.to_owned(), names.join(","))
 }
 
-/// The devices that a container has for itself.
+/// Parses the label with a container's exclusive devices.
 pub(super) fn devices(labels: &Labels) -> Vec<Device> {
     let names = labels.get(DEVICES).into_iter();
     let names = names.flat_map(|names| names.split(','));
     names.filter_map(|name| name.parse().ok()).collect()
 }
 
-/// Which agent made what carries these labels.
+/// The agent that created the object with these labels.
 pub(super) fn whose(labels: &Labels) -> Option<Whose> {
     Some(Whose {
         instance: labels.get(INSTANCE)?.clone(),
@@ -210,7 +209,7 @@ pub(super) fn whose(labels: &Labels) -> Option<Whose> {
     })
 }
 
-/// The data directory of the agent that made a network.
+/// The data directory of the agent that created a network.
 pub(super) fn home(labels: &Labels) -> Option<PathBuf> {
     labels.get(HOME).map(PathBuf::from)
 }

@@ -1,8 +1,7 @@
-//! The node's network on the Engine: a bridge with the range that the servers gave to the node.
+//! The node's Docker network: a bridge with the node's pod CIDR.
 //!
-//! The Engine hands out the addresses and makes the links. It does not translate what leaves the
-//! bridge: pods see each other's own addresses, and what leaves the cluster is the packet rules'
-//! matter.
+//! Docker assigns the addresses and creates the veth pairs. Its masquerading is disabled, so pods see each other's real
+//! addresses. The node's nftables rules masquerade traffic that leaves the cluster.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,7 +15,8 @@ use super::names::Owner;
 use crate::chain::Chain;
 use crate::runtime::{NetworkSpec, NodeNetwork, RuntimeError, Step};
 
-/// Creating a bridge takes about half a second on a loaded machine; loading the pause image less.
+/// Timeout for network calls and for loading the pause image. Creating a bridge takes about half a second on a loaded
+/// machine.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 
 const STEP: Step = Step::CreateNetwork;
@@ -34,27 +34,27 @@ const UNPROTECTED_SINCE: (u32, u32) = (1, 48);
 /// The bridge driver's options.
 type Options = HashMap<String, String>;
 
-/// Proof that the network was there.
+/// A network that was found to exist.
 #[derive(Clone, Debug)]
 pub(super) struct Ready {
-    /// The Engine's id of the network: names may be ambiguous, ids are not.
+    /// Docker's ID of the network. Unlike the name, it is unique.
     pub(super) network_id: String,
-    /// The network in our words.
+    /// The network's properties.
     pub(super) network: NodeNetwork,
 }
 
-/// How far a network that is there is what is wanted.
+/// How well an existing network matches the desired one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fit {
-    /// It is.
+    /// It matches exactly.
     Same,
-    /// Its addresses are right, something else is not: pods can live with it.
+    /// An option such as the MTU differs, but pods can still use it.
     Usable,
-    /// Its addresses are others.
+    /// Its subnet, bridge name or masquerade option differs.
     Wrong,
 }
 
-/// Finds the network, or makes it, and removes what else the node has.
+/// Finds or creates the node's network, and removes the node's other networks.
 pub(super) async fn ensure(
     docker: &Docker,
     owner: &Owner,
@@ -75,13 +75,14 @@ pub(super) async fn ensure(
         .ok_or_else(|| RuntimeError::Refused {
             step: STEP,
             message: format!(
-                "the network {} is not there after its creation",
+                "the network {} is missing after it was created",
                 owner.network()
             ),
         })
 }
 
-/// Keeps the oldest network that fits, for all passes must agree on one, and removes the others.
+/// Keeps the oldest matching network, so that all passes choose the same one, and removes the others. A `Usable`
+/// network is kept only if it cannot be removed.
 async fn settle(
     docker: &Docker,
     owner: &Owner,
@@ -98,11 +99,13 @@ async fn settle(
                 Err(error) if kept.is_none() => {
                     tracing::warn!(
                         error = %Chain(&error), network = owner.network(),
-                        "the network was made with other options and is in use; it stays"
+                        "the pod network has outdated options but is in use; keeping it"
                     );
                     kept = Some(network);
                 }
-                Err(error) => tracing::debug!(error = %Chain(&error), "another network stays"),
+                Err(error) => {
+                    tracing::debug!(error = %Chain(&error), "cannot remove a duplicate network")
+                }
             },
             Fit::Wrong => {
                 cut_off(docker, &id).await?;
@@ -128,8 +131,8 @@ pub(super) async fn remove(docker: &Docker, id: &str) -> Result<(), RuntimeError
     within(STEP, Subject::Existing(id), PREPARE_TIMEOUT, call).await
 }
 
-/// Takes everything off a network. Only this node's pods are on it, and with addresses that the
-/// node no longer has nobody would reach them.
+/// Disconnects all containers from a network. Only this node's pods use it, and their old addresses are unreachable
+/// anyway.
 async fn cut_off(docker: &Docker, id: &str) -> Result<(), RuntimeError> {
     let call = docker.inspect_network(id, None::<InspectNetworkOptions>);
     let found = within(STEP, Subject::Existing(id), PREPARE_TIMEOUT, call).await?;
@@ -185,7 +188,7 @@ fn fit(wanted: &NetworkSpec, options: &Options, found: &Network) -> Fit {
     }
     let found = found.options.clone().unwrap_or_default();
     let is_as_wanted = |(key, value): (&String, &String)| found.get(key) == Some(value);
-    // Whatever the bridge is called and translates, the packet rules would not know it.
+    // The nftables rules depend on the bridge name and on Docker not masquerading.
     let named = |key: &str| found.get(key) == options.get(key);
     match () {
         () if options.iter().all(is_as_wanted) => Fit::Same,

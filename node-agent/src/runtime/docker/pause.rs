@@ -1,7 +1,6 @@
-//! The pause image: built into the binary and loaded into the Engine, so that nothing is pulled.
+//! The pause image. It is built into the binary and loaded into Docker, so that it never has to be pulled.
 //!
-//! The archive is the same, bit for bit, for every agent of one version: loading it twice, or from
-//! two agents at once, gives one image.
+//! The archive is byte-identical for all agents of one version. Loading it twice, even concurrently, yields one image.
 
 mod elf;
 
@@ -12,11 +11,11 @@ use serde_json::json;
 
 use elf::Arch;
 
-/// The pause image's name. The tag grows when the program or the image's settings change.
+/// The pause image's name. Increment the tag when the program or the image's settings change.
 pub(super) const PAUSE_IMAGE: &str = "skiff/pause:1";
 
-/// The pause image for an Engine of that architecture (in Go's words), as the archive that
-/// `docker load` reads; `None` if there is no pause program for it.
+/// The pause image for `arch` (a Go architecture name), as an archive for `docker load`. Returns `None` if the
+/// architecture is unsupported.
 ///
 /// # Errors
 /// Never in practice: everything is written to memory.
@@ -49,7 +48,7 @@ fn sha256(bytes: &[u8]) -> String {
     hex::encode(digest::digest(&digest::SHA256, bytes))
 }
 
-/// A tar archive in memory whose entries carry no time and no owner.
+/// An in-memory tar archive whose entries have zero timestamps and owners, so that it is reproducible.
 struct Tar(tar::Builder<Vec<u8>>);
 
 impl Tar {

@@ -1,5 +1,5 @@
-//! Exec and attach with open streams. The connection to the Engine is made here: bollard guesses from the first
-//! byte whether output is framed, and so garbles what a terminal prints.
+//! Interactive exec and attach. This module opens the Docker connection itself, because bollard guesses from the first
+//! byte whether output is framed, which garbles terminal output.
 
 use std::io;
 use std::path::Path;
@@ -22,22 +22,22 @@ use super::error::{Subject, within};
 use super::exec::{EXIT_CODE_POLL, family};
 use crate::runtime::{ContainerId, Process, Resize, RuntimeError, Step};
 
-/// The Engine starts the commands of a container one by one, and hundreds may wait.
+/// Timeout for Docker calls. Docker starts a container's execs one at a time, and hundreds may be queued.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between two looks at a command. The Engine keeps unread output for two seconds after its end.
+/// Interval for polling whether a command has exited. Docker keeps unread output for only two seconds after the exit.
 const EXIT_POLL: Duration = Duration::from_millis(250);
-/// The Engine always has keys that detach from a terminal, and holds the first one back until the next key.
-/// Its own first key is Ctrl-P, which shells need.
+/// An unlikely detach sequence. Docker always has one, and holds its first key back until the next key press. The
+/// default starts with Ctrl-P, which shells need.
 const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-],ctrl-@,ctrl-_,ctrl-],ctrl-@";
-/// The Engine reports a command that cannot start as output that begins with these words.
+/// Docker reports a command that fails to start as output with this prefix.
 const NOT_STARTED: &[u8] = b"OCI runtime exec failed";
 
-/// A process, as the Engine's API names it.
+/// Identifies a process in Docker's API.
 #[derive(Clone)]
 struct Handle {
     docker: Docker,
     container: ContainerId,
-    /// The id of the command; `None` for the container's main process.
+    /// The exec ID, or `None` for the container's main process.
     exec: Option<String>,
 }
 
@@ -93,7 +93,7 @@ impl Handle {
     ) -> Result<Upgraded, RuntimeError> {
         let options = CreateExecOptions {
             attach_stdin: Some(stdio.stdin),
-            // The end of the output is the sign that the command has ended.
+            // Always attach stdout: its end signals that the command has exited.
             attach_stdout: Some(true),
             attach_stderr: Some(stdio.stderr),
             tty: Some(stdio.tty),
@@ -110,18 +110,18 @@ impl Handle {
         self.call(upgrade(socket, &path, body)).await
     }
 
-    /// Attaches, and corrects `stdio` to what the container has.
+    /// Attaches to the main process, and adjusts `stdio` to the container's TTY and stdin settings.
     async fn attach(&self, socket: &Path, stdio: &mut Stdio) -> Result<Upgraded, RuntimeError> {
         let (id, stdin, stderr) = (&self.container.0, stdio.stdin, stdio.stderr);
         let path =
             format!("/containers/{id}/attach?stream=1&stdin={stdin}&stdout=1&stderr={stderr}");
         let stream = self.call(upgrade(socket, &path, String::new())).await?;
-        // The Engine also attaches to a container that has ended, and waits for its next start.
+        // Check that the container is running: Docker also attaches to an exited one and waits for its next start.
         let found = self.call(self.docker.inspect_container(id, None)).await?;
         if found.state.and_then(|state| state.running) != Some(true) {
             return Err(RuntimeError::Refused {
                 step: Step::Exec,
-                message: "the container has ended".to_owned(),
+                message: "the container has exited".to_owned(),
             });
         }
         let config = found.config.unwrap_or_default();
@@ -147,7 +147,7 @@ impl Handle {
             .await
     }
 
-    /// Waits until the command has ended, or is as `enough` says; `None` for the main process.
+    /// Polls the exec until it has exited or `enough` returns true. Returns `None` for the main process.
     async fn wait(
         &self,
         enough: fn(&ExecInspectResponse) -> bool,
@@ -167,7 +167,8 @@ impl Handle {
         self.call(polling).await.map_err(io::Error::other)
     }
 
-    /// Waits for the end of the command. Asks the kernel if the command can be seen from here: that costs less.
+    /// Waits until the command exits. Polls `/proc` if the process is visible to the agent, which is cheaper than
+    /// polling Docker.
     async fn exit(self) {
         let mut seen = None;
         loop {
@@ -187,7 +188,8 @@ impl Handle {
         }
     }
 
-    /// The Engine keeps the terminal of a command open without a client, so its shell would stay for ever.
+    /// Sends SIGHUP to the command. Docker keeps its terminal open after the client disconnects, so a shell would run
+    /// forever.
     async fn hang_up(self) {
         if let Ok(Some(found)) = self.wait(has_started).await
             && found.running == Some(true)
@@ -215,11 +217,11 @@ fn has_started(command: &ExecInspectResponse) -> bool {
     command.pid.is_some_and(|pid| pid != 0)
 }
 
-/// Sends a POST, after which the connection carries the streams of a process.
+/// Sends a POST request that upgrades the connection to the process's streams.
 async fn upgrade(socket: &Path, path: &str, body: String) -> Result<Upgraded, Error> {
     let stream = TokioIo::new(tokio::net::UnixStream::connect(socket).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-    // Ends with the upgrade, or when the sender is dropped.
+    // The task ends with the upgrade, or when the sender is dropped.
     tokio::spawn(connection.with_upgrades());
     let request = http::Request::post(path)
         .header(HOST, "docker")
@@ -239,7 +241,7 @@ async fn upgrade(socket: &Path, path: &str, body: String) -> Result<Upgraded, Er
     })
 }
 
-/// Reads the output of a process: plain bytes from a terminal, and frames otherwise.
+/// Reads the output of a process: raw bytes with a terminal, otherwise Docker's multiplexed frames.
 struct Reader {
     handle: Handle,
     from: BufReader<ReadHalf<TokioIo<Upgraded>>>,
@@ -254,7 +256,8 @@ struct Reader {
 impl Reader {
     async fn next(&mut self) -> io::Result<Output> {
         let piece = match self.piece().await {
-            // The Engine has closed with input unread. All output comes before this error.
+            // Docker closed the connection with unread input. All output arrived before the reset, so treat it as the
+            // end.
             Err(err) if err.kind() == io::ErrorKind::ConnectionReset && self.left == 0 => None,
             read => read?,
         };

@@ -1,5 +1,5 @@
-//! The mount namespace of the Engine: that of the process that opened its socket. That is the Engine
-//! itself, or the service manager that started it and shares its mounts with it.
+//! Finds Docker's mount namespace through the process that opened the Docker socket. That is the daemon itself, or the
+//! service manager that started it and shares its mounts.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use tokio::net::UnixStream;
 use super::PING_TIMEOUT;
 use crate::runtime::{MountSpace, RuntimeError, Step};
 
-/// Asks the kernel who opened the socket.
+/// Finds the mount namespace from the socket's peer credentials.
 pub(super) async fn of_engine(socket: &Path) -> Result<MountSpace, RuntimeError> {
     let step = Step::Connect;
     let connected = tokio::time::timeout(PING_TIMEOUT, UnixStream::connect(socket)).await;
@@ -21,14 +21,14 @@ pub(super) async fn of_engine(socket: &Path) -> Result<MountSpace, RuntimeError>
         step,
         source: Box::new(source),
     })?;
-    // A process that cannot be seen from here has no number here.
+    // The PID is zero if the peer is outside the agent's PID namespace.
     let process = peer.pid().and_then(|pid| u32::try_from(pid).ok());
     let Some(process) = process.filter(|pid| *pid != 0) else {
         return Ok(MountSpace::own());
     };
     let space = MountSpace::of(process);
     Ok(space.unwrap_or_else(|error| {
-        tracing::debug!(process, %error, "the engine's mounts cannot be seen");
+        tracing::debug!(process, %error, "cannot open Docker's mount namespace; using the agent's own");
         MountSpace::own()
     }))
 }

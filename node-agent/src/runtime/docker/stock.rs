@@ -1,4 +1,4 @@
-//! The images that the Engine has: which there are, which are in use, and how they go.
+//! Lists Docker's images, finds which are in use, and removes them.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,23 +15,23 @@ use super::error::{Subject, within};
 use super::image::{INSPECT_TIMEOUT, size};
 use crate::runtime::{Disk, ImageSummary, MountSpace, RuntimeError, Step, Stock};
 
-/// Removing an image deletes its files: many for a large one, and on a busy disk.
+/// Timeout for removing an image. It may delete many files on a busy disk.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Images that this node has fetched have this name as well, with a number as its tag, where nothing else
-/// tells that a registry has them.
+/// The repository name of an extra tag on pulled images. With the containerd image store, nothing else shows that an
+/// image came from a registry.
 pub(super) const FETCHED: &str = "skiff.io/fetched";
 
-/// Where containerd keeps its data, unless somebody has told it otherwise.
+/// The default data directory of containerd.
 const CONTAINERD: &str = "/var/lib/containerd";
 
-/// How an Engine keeps its images.
+/// Docker's image store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Store {
-    /// Containerd keeps them, as new Engines have it do. There each image has a digest, also one that was
-    /// built here.
+    /// Whether it is the containerd image store, the default of new Docker versions. It gives every image a digest,
+    /// even a locally built one.
     pub(super) is_containerds: bool,
-    /// Directories that they are in.
+    /// The directories that hold the images.
     dirs: Vec<PathBuf>,
 }
 
@@ -48,7 +48,7 @@ impl Store {
         }
     }
 
-    /// The fullest of the disks that images are on.
+    /// The fullest of the file systems that hold images.
     pub(super) async fn disk(&self, space: MountSpace) -> Result<Disk, RuntimeError> {
         let dirs = self.dirs.clone();
         let look = move || space.enter(|| fullest(&dirs));
@@ -60,7 +60,7 @@ impl Store {
         })
     }
 
-    /// What is known of an image; none if it has no name.
+    /// Converts Docker's summary of an image. Returns `None` if the image has no name.
     fn summary(&self, image: EngineSummary) -> Option<ImageSummary> {
         let is_fetched = |name: &String| ImageName::parse(name).name == FETCHED;
         let has_origin = !self.is_containerds || image.repo_tags.iter().any(is_fetched);
@@ -85,16 +85,16 @@ fn fullest(dirs: &[PathBuf]) -> io::Result<Disk> {
         }
     }
     let fullest = disks.into_iter().max_by_key(Disk::used_percent);
-    fullest.ok_or_else(|| io::Error::other("the Engine does not say where it keeps images"))
+    fullest.ok_or_else(|| io::Error::other("Docker does not report its data directory"))
 }
 
-/// All images that have a name, and who uses them.
+/// Lists all named images, and the IDs of those in use.
 pub(super) async fn list(docker: &Docker, store: &Store) -> Result<Stock, RuntimeError> {
     let options = ListImagesOptionsBuilder::default().digests(true).build();
     let call = docker.list_images(Some(options));
     let images = within(Step::InspectImage, Subject::Engine, INSPECT_TIMEOUT, call).await?;
     let options = ListContainersOptionsBuilder::default().all(true).build();
-    // After the images: what is made meanwhile is made of one that is in use, then.
+    // List containers after images, so that the image of a container created in between counts as in use.
     let call = docker.list_containers(Some(options));
     let containers = within(Step::List, Subject::Engine, INSPECT_TIMEOUT, call).await?;
     let used = containers.into_iter().filter_map(|one| one.image_id);
@@ -107,13 +107,13 @@ pub(super) async fn list(docker: &Docker, store: &Store) -> Result<Stock, Runtim
     })
 }
 
-/// Takes the names of an image away. With the last one it goes, unless a container is made of it.
+/// Removes all names of an image. Docker deletes the image with its last name, unless a container uses it.
 pub(super) async fn remove(docker: &Docker, image: &ImageSummary) -> Result<(), RuntimeError> {
     for name in &image.names {
         let call = docker.remove_image(name, None::<RemoveImageOptions>, None);
         match within(Step::RemoveImage, Subject::Engine, REMOVE_TIMEOUT, call).await {
             Ok(_) => {}
-            // With the last tag of a repository its digest goes as well.
+            // Removing a repository's last tag has already removed its digest.
             Err(RuntimeError::Refused { message, .. }) if message.contains("No such image") => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! New bounds for a running container.
+//! Changes the resource limits of a running container.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::create;
 use super::error::{Subject, within};
 use crate::runtime::{ContainerId, Resources, RuntimeError, Step};
 
-/// It writes some files of the kernel. Taking back memory may last.
+/// Timeout for the update. It only writes cgroup files, but reclaiming memory can be slow.
 const TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Changes the bounds that are given; the others stay.
+/// Changes the limits that are set in `resources`. The others stay unchanged.
 pub(super) async fn update(
     docker: &Docker,
     id: &ContainerId,
@@ -26,7 +26,7 @@ pub(super) async fn update(
         let mut stats = std::pin::pin!(docker.stats(&id.0, Some(options.build())));
         let stats = within(Step::ResizeContainer, subject(), TIME_MAX, stats.try_next()).await?;
         let usage = stats.and_then(|stats| stats.memory_stats).map_or(0, usage);
-        // The kernel would kill what does not fit.
+        // A limit below the current usage would trigger the OOM killer.
         if usage > limit {
             let message = format!(
                 "attempting to set container memory limit ({limit}) below current usage ({usage})"
@@ -51,10 +51,10 @@ fn body(resources: &Resources) -> ContainerUpdateBody {
     }
 }
 
-/// The memory that a container needs, in bytes: without files that the kernel can drop.
+/// A container's working set in bytes: its memory usage minus the inactive file cache.
 fn usage(stats: ContainerMemoryStats) -> u64 {
     let details = stats.stats.unwrap_or_default();
-    // The first name is that of cgroups v1.
+    // The names in cgroups v1 and v2, respectively.
     let files = ["total_inactive_file", "inactive_file"];
     let files = files.iter().find_map(|name| details.get(*name)).copied();
     stats.usage.unwrap_or(0).saturating_sub(files.unwrap_or(0))

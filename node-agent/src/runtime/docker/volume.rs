@@ -1,4 +1,4 @@
-//! Volumes of the Engine's drivers. The Engine makes one with the first container that mounts it.
+//! Volumes of Docker's volume drivers. Docker creates a volume with the first container that mounts it.
 
 use bollard::Docker;
 use bollard::errors::Error;
@@ -11,7 +11,7 @@ use crate::runtime::{Driver, RuntimeError, Step};
 
 pub(super) fn options(driver: &Driver) -> MountVolumeOptions {
     MountVolumeOptions {
-        // As in Kubernetes, a new volume does not get the image's files.
+        // As in Kubernetes, a new volume is not populated from the image.
         no_copy: Some(true),
         driver_config: Some(MountVolumeOptionsDriverConfig {
             name: Some(driver.name.clone()),
@@ -21,7 +21,7 @@ pub(super) fn options(driver: &Driver) -> MountVolumeOptions {
     }
 }
 
-/// The Engine refuses while a container has the volume.
+/// Removes a volume. Docker refuses while a container uses it.
 pub(super) async fn remove(docker: &Docker, name: &str) -> Result<(), RuntimeError> {
     let remove = async {
         match docker

@@ -10,21 +10,21 @@ use crate::runtime::{Credentials, ImageInfo, ImageSummary, RuntimeError};
 /// The size of every image, in bytes.
 pub(super) const SIZE: u64 = 1 << 20;
 
-/// Which images there are.
+/// The images that exist in a simulation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Images {
-    /// Every name is an image, and it is here. Costs nothing: for many nodes.
+    /// Every image exists locally. This needs no memory, which suits simulations with many nodes.
     All,
-    /// Only these.
+    /// Only the listed images exist.
     Only {
-        /// What is on this machine, with the user that each image runs as.
+        /// The local images, each with the user that it runs as.
         here: BTreeMap<String, String>,
-        /// What the registry has, with the password that it wants for each.
+        /// The registry's images, each with the password that it requires, if any.
         registry: BTreeMap<String, Option<String>>,
     },
 }
 
-/// The files of an image: one with its name.
+/// The tar archive of an image's files: a single file that contains the image's name.
 pub(super) fn archive(image: &str) -> io::Result<Bytes> {
     let mut header = tar::Header::new_gnu();
     header.set_size(image.len() as u64);
@@ -37,7 +37,7 @@ pub(super) fn archive(image: &str) -> io::Result<Bytes> {
 }
 
 impl Images {
-    /// These images are here, and no others are anywhere.
+    /// These images exist locally, and the registry is empty.
     #[must_use]
     pub fn here<const N: usize>(names: [&str; N]) -> Self {
         let here = names.map(|name| (name.to_owned(), String::new())).into();
@@ -47,7 +47,7 @@ impl Images {
         }
     }
 
-    /// Nothing is here; these can be pulled.
+    /// No image exists locally, and these can be pulled.
     #[must_use]
     pub fn remote<const N: usize>(names: [&str; N]) -> Self {
         Self::Only {
@@ -56,7 +56,7 @@ impl Images {
         }
     }
 
-    /// Nothing is here; this one can be pulled by whoever has the password.
+    /// No image exists locally, and `name` can be pulled with `password`.
     #[must_use]
     pub fn private(name: &str, password: &str) -> Self {
         let registry = [(name.to_owned(), Some(password.to_owned()))];
@@ -79,7 +79,7 @@ impl Images {
             Self::Only { here, registry } => {
                 let list = here.keys().map(|name| {
                     let mut found = summary(name);
-                    // An Engine knows the digests that a registry has told it.
+                    // As in Docker, only images from a registry have a digest.
                     let digest = registry.get(name).map(|_| format!("{name}@{}", found.id));
                     found.names.extend(digest);
                     found
@@ -141,7 +141,7 @@ fn summary(image: &str) -> ImageSummary {
     }
 }
 
-/// The id of the image of that name: readable, and another for every name.
+/// A readable image ID that is unique for each name.
 pub(super) fn id(image: &str) -> String {
     format!("sha256:{image}")
 }

@@ -1,4 +1,4 @@
-//! What a simulated container wrote, and reading it while it grows.
+//! The log of a simulated container, which can be followed while it grows.
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -12,7 +12,7 @@ use crate::runtime::{Answers, LogChunk, LogOptions, LogStream};
 pub(super) struct Log {
     /// The lines so far.
     pub(super) lines: Vec<Line>,
-    /// Whether no more will come.
+    /// Whether the container has exited, so that no more lines follow.
     pub(super) ended: bool,
 }
 
@@ -23,7 +23,7 @@ impl Log {
     }
 }
 
-/// One line with its end.
+/// One log line, including its newline.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
     pub(super) at: Millis,
@@ -31,7 +31,7 @@ pub(super) struct Line {
     pub(super) text: Bytes,
 }
 
-/// The part of the log that is asked for, a chunk for each line.
+/// Streams the part of the log that `options` selects, one chunk per line.
 pub(super) fn read(log: watch::Receiver<Log>, options: &LogOptions) -> Answers<LogChunk> {
     let LogOptions {
         follow,

@@ -1,34 +1,34 @@
-//! What simulated containers and engines do of themselves, as tests say.
+//! Scripted behavior of simulated containers, and faults that tests can inject.
 
 use std::time::Duration;
 
-/// What the containers of an image do once they are started.
+/// How the containers of an image behave after they start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// Run until a signal ends them; SIGTERM does.
+    /// Run until SIGTERM or SIGKILL.
     Serve,
-    /// Run until SIGKILL ends them.
+    /// Ignore SIGTERM and run until SIGKILL.
     Deaf,
-    /// Write and end by themselves.
+    /// Write to the log, and exit after a fixed time.
     Exit {
-        /// How long they run; with zero they have ended when their start returns.
+        /// How long they run. With zero, they have exited when the start call returns.
         after: Duration,
         /// Their exit code.
         code: i64,
         /// What they write to stderr.
         log: String,
     },
-    /// Cannot be started for good, for that reason.
+    /// Fail to start permanently, with this error message.
     Unstartable(String),
 }
 
-/// How a call is to fail.
+/// An injected failure of a runtime call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// As if the engine were away.
+    /// Docker is unreachable.
     Unreachable,
-    /// As if the engine took too long. What was asked has not happened.
+    /// The call times out without having any effect.
     TimedOut,
-    /// With these words.
+    /// The call is rejected with this message.
     Refused(String),
 }

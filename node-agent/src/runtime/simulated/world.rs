@@ -1,5 +1,4 @@
-//! The state of one simulated node and the rules by which it changes. Synchronous: a call is one
-//! step of memory.
+//! The state of one simulated node and its transitions. Synchronous: each call is one in-memory update.
 
 mod look;
 
@@ -23,54 +22,54 @@ use crate::runtime::{
     RuntimeError, SandboxId, SandboxSpec, Step, Stock, Wake,
 };
 
-/// Wake-ups that a slow listener may be behind before its stream ends, as an Engine's would.
+/// How many wake-ups a subscriber may lag behind before its stream ends, as with Docker.
 const WAKES: usize = 64;
-/// The range of pods' addresses before anybody has said which.
+/// The pod CIDR used until `prepare` sets one.
 const SUBNET: Cidr = Cidr {
     address: IpAddr::V4(Ipv4Addr::new(10, 244, 0, 0)),
     prefix: 16,
 };
-/// What a container exits with whose program is not there.
+/// The exit code of a container whose command is not found.
 const EXIT_NOT_FOUND: i64 = 127;
-/// What a process exits with that SIGTERM ended.
+/// The exit code after SIGTERM.
 const EXIT_SIGTERM: i64 = 128 + 15;
-/// What a process exits with that SIGKILL ended.
+/// The exit code after SIGKILL.
 const EXIT_SIGKILL: i64 = 128 + 9;
 
-/// One node.
+/// The state of one simulated node.
 #[derive(Debug)]
 pub(super) struct World {
     node: Arc<str>,
     sandboxes: BTreeMap<SandboxId, ObservedSandbox>,
     containers: BTreeMap<ContainerId, Entry>,
-    /// Where pods' addresses come from.
+    /// The node's pod CIDR.
     subnet: Cidr,
-    /// Ids given so far.
+    /// The number of IDs assigned so far.
     given: u32,
-    /// Whether the engine is stopped.
+    /// Whether the simulated daemon is stopped.
     pub(super) down: bool,
-    /// What images do, if not [`Program::Serve`].
+    /// The behavior of each image's containers. The default is [`Program::Serve`].
     pub(super) programs: BTreeMap<String, Program>,
-    /// What commands find, by container name.
+    /// Scripted exec results, by container name.
     pub(super) execs: BTreeMap<String, ExecOutcome>,
-    /// How the next calls fail.
+    /// Injected faults for the next calls of each step.
     pub(super) faults: BTreeMap<Step, VecDeque<Fault>>,
-    /// What was tried how often.
+    /// The number of calls of each step.
     pub(super) calls: BTreeMap<Step, u64>,
-    /// The images here and in the registry.
+    /// The local and registry images.
     pub(super) images: Images,
-    /// How many of them fit on the disk.
+    /// How many images fit on the disk.
     pub(super) images_max: u32,
-    /// Made for the first listener, and again after the engine was stopped.
+    /// Created for the first subscriber, and dropped when the daemon stops.
     wakes: Option<broadcast::Sender<Wake>>,
 }
 
 #[derive(Debug)]
 struct Entry {
     seen: ObservedContainer,
-    /// When it ends by itself, with which code.
+    /// When the container will exit by itself, and with which code.
     due: Option<(Millis, i64)>,
-    /// Made for the first line or reader.
+    /// Created when the log is first written or read.
     log: Option<watch::Sender<Log>>,
 }
 
@@ -93,7 +92,7 @@ impl World {
         }
     }
 
-    /// The images that are here, and of which there are containers.
+    /// The local images, and which of them containers use.
     pub(super) fn stock(&self) -> Stock {
         let containers = self.containers.values();
         Stock {
@@ -112,7 +111,7 @@ impl World {
         Ok(())
     }
 
-    /// A disk with nothing but images on it.
+    /// The disk usage, counting only images.
     pub(super) fn disk(&self) -> Disk {
         let images = self.images.list();
         let taken: u64 = images.iter().map(|image| image.size_bytes).sum();
@@ -127,11 +126,11 @@ impl World {
         *self.calls.entry(step).or_default() += 1;
     }
 
-    /// Lets a call pass, or says how it fails.
+    /// Fails if the daemon is stopped or a fault is queued for `step`.
     pub(super) fn admit(&mut self, step: Step) -> Result<(), RuntimeError> {
         let away = || RuntimeError::Unreachable {
             step,
-            source: "the engine is stopped".into(),
+            source: "the simulated Docker daemon is stopped".into(),
         };
         if self.down {
             return Err(away());
@@ -152,7 +151,7 @@ impl World {
         self.wakes = None;
     }
 
-    /// Makes the node's network; what is on one of another range is cut off.
+    /// Sets up the node's network. If the subnet changes, existing sandboxes lose their addresses.
     pub(super) fn prepare(&mut self, wanted: &NetworkSpec) -> NodeNetwork {
         if self.subnet != wanted.subnet {
             self.subnet = wanted.subnet;
@@ -278,7 +277,7 @@ impl World {
             ContainerState::Created => {}
             ContainerState::Running { .. } => return Ok(()),
             ContainerState::Exited { .. } => {
-                let message = "a container is started once".to_owned();
+                let message = "a container can be started only once".to_owned();
                 return Err(RuntimeError::Refused { step, message });
             }
         }
@@ -372,7 +371,7 @@ impl World {
         }
     }
 
-    /// Ends a container if it runs.
+    /// Makes a container exit, if it is running.
     pub(super) fn exit(&mut self, id: &ContainerId, code: i64, oom_killed: bool, now: Millis) {
         let Some(entry) = self.containers.get_mut(id) else {
             return;
@@ -395,7 +394,7 @@ impl World {
         self.wake(&uid);
     }
 
-    /// Ends what is due.
+    /// Makes containers exit whose run time has elapsed.
     pub(super) fn tick(&mut self, now: Millis) {
         let due: Vec<_> = self
             .containers
@@ -455,7 +454,7 @@ impl World {
             .wakes
             .get_or_insert_with(|| broadcast::Sender::new(WAKES))
             .subscribe();
-        // Ends when the engine stops, and for a listener that was too slow: it has to list anyway.
+        // The stream ends when the daemon stops or the subscriber lags. The subscriber must then list again.
         Box::pin(stream::unfold(wakes, |mut wakes| async {
             let wake = wakes.recv().await.ok()?;
             Some((Ok(wake), wakes))
@@ -464,7 +463,7 @@ impl World {
 
     fn wake(&self, uid: &Arc<str>) {
         if let Some(wakes) = &self.wakes {
-            // An error means that nobody listens any more, which is nobody's fault.
+            // Sending fails only if there are no subscribers.
             drop(wakes.send(Wake {
                 pod_uid: Arc::clone(uid),
                 ended: None,
@@ -472,7 +471,7 @@ impl World {
         }
     }
 
-    /// Another id: in the order they are given, as text.
+    /// The next ID. IDs are zero-padded, so they sort in creation order.
     fn id(&mut self) -> Arc<str> {
         self.given = self.given.saturating_add(1);
         format!("{}-{:08}", self.node, self.given).into()

@@ -1,38 +1,39 @@
-//! Whether this server's disk lets it lead. Heartbeats do not wait for the disk, so no other server would
-//! take over from a leader that cannot write. Pure: times are arguments.
+//! Decides whether this server's disk is healthy enough for it to lead. Heartbeats do not wait for the disk, so no
+//! other server would replace a leader that cannot write. Reads no clock; times are arguments.
 
 use std::time::{Duration, Instant};
 
-/// A write that takes longer than this is stuck: what a leader cannot write it cannot apply, and nobody else
-/// may answer for it.
+/// A write that takes this long counts as stuck. A leader cannot apply what it cannot write, and no other server can
+/// respond in its place.
 const STUCK: Duration = Duration::from_secs(5);
-/// A disk that is full for longer than this stays so until somebody makes space.
+/// A disk that is full for this long is assumed to stay full until an operator frees space.
 const FULL: Duration = Duration::from_secs(2);
-/// A full server that leads again is not relieved again before this: the others may be full as well.
+/// Minimum time between leadership transfers due to a full disk, since the other servers may be full too.
 const FULL_PAUSE: Duration = Duration::from_secs(60);
 
 /// What is wrong with the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// It does not write.
+    /// A write is not completing.
     Stuck,
-    /// It has no space for the log.
+    /// There is no space for more log segments.
     Full,
 }
 
-/// What was seen of the disk.
+/// Tracks how long the disk has been stalled or full.
 #[derive(Debug, Default)]
 pub(super) struct DiskWatch {
-    /// The oldest write that is not durable, and since when it has been that.
+    /// The number of the oldest write that is not durable, and since when it has been the oldest.
     oldest_write: Option<(u64, Instant)>,
-    /// Since when it is full.
+    /// Since when the disk has been full.
     full: Option<Instant>,
-    /// When a full server may be relieved again.
+    /// The earliest time for the next leadership transfer due to a full disk.
     rests_until: Option<Instant>,
 }
 
 impl DiskWatch {
-    /// Looks at the number of the oldest write that is not durable, and at whether the disk is full.
+    /// Records the number of the oldest pending write and whether the disk is full. Returns the problem, if it has
+    /// lasted long enough.
     pub(super) fn look(
         &mut self,
         oldest: Option<u64>,
@@ -55,7 +56,7 @@ impl DiskWatch {
         is_due.then_some(Trouble::Full)
     }
 
-    /// Notes that another server was asked to lead. Should it not come to that, it is tried again.
+    /// Records that a leadership transfer was requested. If the transfer does not happen, it is retried later.
     pub(super) fn left(&mut self, trouble: Trouble, now: Instant) {
         match trouble {
             Trouble::Stuck => {

@@ -1,17 +1,17 @@
-//! Which followers answer their leader.
+//! Tracks which followers are responding to the leader.
 //!
-//! raft-rs forgets whom it has heard at each check of the quorum. Until the next heartbeat is answered, it takes all
-//! followers for silent. This file remembers them over that time.
+//! raft-rs clears its `recent_active` flags at each quorum check, so all followers look inactive until they respond to
+//! the next heartbeat. This module bridges that gap.
 
 use raft::Progress;
 
 use super::{ELECTION_TICKS, Node};
 
-/// How long after a check the answers from before it still count: two heartbeats, and their way back.
+/// How long after a quorum check earlier responses still count: two heartbeats and their round trip.
 const GRACE_TICKS: usize = ELECTION_TICKS / 2;
 
 impl Node {
-    /// One step of raft's clock.
+    /// Advances Raft's clock by one tick.
     pub(super) fn tick_raft(&mut self) {
         let raft = &self.raw.raft;
         let is_check_due = raft.election_elapsed + 1 >= ELECTION_TICKS;
@@ -25,7 +25,7 @@ impl Node {
         }
     }
 
-    /// Whether a follower was heard within the last election time-out and a half, at most.
+    /// Whether a follower has responded recently: at most 1.5 election timeouts ago.
     pub(super) fn is_active(&self, id: u64, progress: &Progress) -> bool {
         progress.recent_active || self.heard_before.contains(&id)
     }

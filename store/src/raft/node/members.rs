@@ -1,4 +1,4 @@
-//! Changes of the members, one at a time, and handing over the leadership.
+//! Membership changes, one at a time, and leadership transfers.
 
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2};
 use raft::{RawNode, StateRole};
@@ -8,7 +8,7 @@ use crate::log::LogView;
 use crate::store::{ChangeError, MemberChange, TransferError};
 
 impl Node {
-    /// Proposes a change. It is in force once [`Node::is_in_force`] says so.
+    /// Proposes a membership change. [`Node::is_in_force`] tells when it has taken effect.
     ///
     /// # Errors
     /// [`ChangeError`]; nothing was proposed.
@@ -39,12 +39,12 @@ impl Node {
         joint.mut_changes().push(single);
         let proposed = self.raw.propose_conf_change(Vec::new(), joint);
         proposed.map_err(|err| {
-            tracing::debug!(%err, "a change of members was dropped");
+            tracing::debug!(%err, "raft dropped a membership change");
             ChangeError::UnderWay
         })
     }
 
-    /// Whether a proposed change has been made and left its joint phase.
+    /// Whether a proposed change has been applied and has left joint consensus.
     pub(in super::super) fn is_in_force(&self, change: MemberChange) -> bool {
         let raft = &self.raw.raft;
         let conf = raft.prs().conf().to_conf_state();
@@ -57,10 +57,10 @@ impl Node {
         made && conf.voters_outgoing.is_empty() && !raft.has_pending_conf()
     }
 
-    /// Asks another voter, the given one or the furthest, to take over at once.
+    /// Starts a leadership transfer to `to`, or by default to the most up-to-date voter.
     ///
     /// # Errors
-    /// [`TransferError`]; nothing was asked.
+    /// [`TransferError`]; no transfer was started.
     pub(in super::super) fn transfer(&mut self, to: Option<u64>) -> Result<u64, TransferError> {
         if self.leads().is_none() {
             let leader = self.known_leader();
@@ -69,21 +69,21 @@ impl Node {
         let wanted = self
             .others()
             .filter(|(id, _)| to.is_none_or(|to| to == *id));
-        // Of those that are equally far the one with the lowest id, in every run.
+        // Break ties by the lowest id, so that the choice is deterministic.
         let next = wanted.max_by_key(|(id, matched)| (*matched, u64::MAX - *id));
         let next = next.map(|(id, _)| id).ok_or(TransferError::NoSuchVoter)?;
         self.raw.transfer_leader(next);
         Ok(next)
     }
 
-    /// The voter that follows this member in a ring of those that answer.
+    /// The next active voter after this member in id order, wrapping around.
     pub(in super::super) fn next_voter(&self) -> Option<u64> {
         let own = self.raw.raft.id;
         let others = self.others().map(|(id, _)| id);
         others.min_by_key(|id| (*id < own, *id))
     }
 
-    /// The other voters that answer, and how far each one's log is.
+    /// The other active voters, each with its last replicated index.
     fn others(&self) -> impl Iterator<Item = (u64, u64)> + '_ {
         let raft = &self.raw.raft;
         let voters = raft.prs().conf().to_conf_state().voters;
@@ -99,7 +99,7 @@ impl Node {
     }
 }
 
-/// Whether a change makes sense for the members as they are.
+/// Checks that `change` is valid for the current membership.
 fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError> {
     let conf = raw.raft.prs().conf().to_conf_state();
     let (voter, learner) = (
@@ -108,7 +108,7 @@ fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError
     );
     let refused = |why: String| Err(ChangeError::Refused(why));
     match change {
-        MemberChange::AddLearner(0) => refused("0 is no member's id".into()),
+        MemberChange::AddLearner(0) => refused("0 is not a valid member id".into()),
         MemberChange::AddLearner(id) if voter(id) || learner(id) => {
             refused(format!("server {id} is a member already"))
         }
@@ -125,7 +125,9 @@ fn check(raw: &RawNode<LogView>, change: MemberChange) -> Result<(), ChangeError
             "server {id} is the only voter and cannot be removed"
         )),
         MemberChange::Remove(id) if raw.raft.state == StateRole::Leader && id == raw.raft.id => {
-            refused(format!("server {id} leads; hand the leadership over first"))
+            refused(format!(
+                "server {id} is the leader; first transfer leadership with `skiff cluster transfer`"
+            ))
         }
         MemberChange::AddLearner(_) | MemberChange::Promote(_) | MemberChange::Remove(_) => Ok(()),
     }

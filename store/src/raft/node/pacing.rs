@@ -1,20 +1,20 @@
-//! When commands are appended, and when followers hear what is committed: few and large messages cost
+//! Batching: decides when commands are appended and when followers are sent the commit index. A few large messages cost
 //! less than many small ones.
 
 use super::Node;
 
-/// Appends on their way to the disk before proposals are left to gather for the next one: one that
-/// is being synced and one that follows at once.
+/// Maximum number of appends in flight to the disk before proposals accumulate for the next one: one being synced and
+/// one queued behind it.
 const WRITES_UNDER_WAY: usize = 2;
 
-/// The same of groups that the other voters have not confirmed. Their disks and the way to them take
-/// longer than our own disk: without this bound groups would be as small as our own disk allows, and
-/// each costs every server some messages, wake-ups and a sync.
+/// Maximum number of appended groups that are not yet committed. Replication is slower than the local disk. Without
+/// this limit, groups would be as small as the local disk allows, and each one costs every server messages, wake-ups
+/// and a sync.
 const GROUPS_UNDER_WAY: usize = 2;
 
 impl Node {
-    /// Whether commands are to be appended now, or to gather. Who does not lead takes them to refuse
-    /// them.
+    /// Whether proposals should be taken now instead of accumulating. A non-leader always takes them, in order to
+    /// refuse them.
     pub(in super::super) fn takes_proposals(&self) -> bool {
         if self.leads().is_none() {
             return true;
@@ -28,12 +28,12 @@ impl Node {
         raft.prs().is_singleton() || open.count() < GROUPS_UNDER_WAY
     }
 
-    /// The last index that is committed.
+    /// The commit index.
     pub(in super::super) fn committed(&self) -> u64 {
         self.raw.raft.raft_log.committed
     }
 
-    /// Commands were appended together.
+    /// Records that a group of commands was appended.
     pub(super) fn note_group(&mut self) {
         let log = &self.raw.raft.raft_log;
         let (committed, last) = (log.committed, log.last_index());
@@ -41,12 +41,12 @@ impl Node {
         if self.groups.back() != Some(&last) {
             self.groups.push_back(last);
         }
-        // The appends carry it.
+        // The append messages carry the commit index.
         self.told_commit = committed;
     }
 
-    /// Tells the followers what was committed since they were told last, unless an append did:
-    /// whether there is anything to send.
+    /// Broadcasts the commit index if it has advanced and no append has carried it. Returns whether there are messages
+    /// to send.
     pub(in super::super) fn tell_commit(&mut self) -> bool {
         let committed = self.raw.raft.raft_log.committed;
         if self.leads().is_none() || committed <= self.told_commit {

@@ -1,9 +1,9 @@
-//! Election time-outs that are the same in every run of a simulation. raft-rs draws them from the
-//! thread's random numbers; they are replaced after each call that may have drawn one.
+//! Deterministic election timeouts for simulations. raft-rs draws timeouts from the thread's random generator, so they
+//! are overwritten after every call that may have drawn one.
 
 use super::{ELECTION_TICKS, Node};
 
-/// From what a member's election time-outs are made, instead of chance.
+/// The seed from which a member's election timeouts are derived, in place of real randomness.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionSeed(pub u64);
 
@@ -25,8 +25,8 @@ impl Pinned {
         self.ticks += 1;
     }
 
-    /// The time-out in force, in ticks: another one in every term and every few elections' time,
-    /// so that two members do not collide for ever.
+    /// The current timeout in ticks. It changes with every term and every few election periods, so that two members do
+    /// not keep timing out together.
     fn timeout(&self, member: u64, term: u64) -> usize {
         let epoch = self.ticks / (4 * ELECTION_TICKS as u64);
         let mixed = [member, term, epoch]
@@ -45,7 +45,7 @@ const fn mix(number: u64) -> u64 {
 }
 
 impl Node {
-    /// Puts the pinned time-out in the place of the one that was drawn.
+    /// Overwrites the timeout that raft-rs drew with the deterministic one.
     pub(super) fn pin(&mut self) {
         if let Some(pinned) = &self.pinned {
             let (member, term) = (self.raw.raft.id, self.raw.raft.term);

@@ -1,4 +1,4 @@
-//! What raft wants done: to write, to send, to apply.
+//! Turns a raft-rs `Ready` into work: what to write, send and apply.
 
 use protobuf::Message as _;
 use raft::ReadState;
@@ -13,23 +13,23 @@ use crate::raft::inbox::Proposal;
 use crate::snapshot::StateAt;
 use crate::store::ProposeError;
 
-/// What is to be made durable, and what may be sent only then.
+/// Data to make durable, and the messages that may be sent only afterwards.
 #[derive(Debug, Default)]
 pub(crate) struct Write {
-    /// To be given to [`Node::durable`] when done.
+    /// The `Ready` number; pass it to [`Node::durable`] when the write is done.
     pub(in super::super) number: u64,
-    /// A snapshot took the place of the log up to here.
+    /// Set if a snapshot replaces the log up to this position.
     pub(in super::super) base: Option<Base>,
     pub(in super::super) batch: Batch,
     pub(in super::super) messages: Vec<Message>,
 }
 
-/// What the applier is given, in order.
+/// An item for the applier. Items must be applied in order.
 #[derive(Debug)]
 pub(crate) enum Decided {
-    /// An entry was committed.
+    /// A committed entry.
     Entry(Committed),
-    /// A snapshot takes the place of the state.
+    /// A snapshot that replaces the state.
     Snapshot(Box<StateAt>),
 }
 
@@ -39,26 +39,26 @@ pub(crate) struct Committed {
     pub(in super::super) index: u64,
     pub(in super::super) term: u64,
     pub(in super::super) data: bytes::Bytes,
-    /// The decoded commands and whom to answer, if they were proposed here.
+    /// The decoded commands with their reply channels, if they were proposed on this member.
     pub(in super::super) own: Option<Vec<Proposal>>,
-    /// The members from here on, if the entry changed them.
+    /// The new membership, if the entry changed it.
     pub(in super::super) members: Option<ConfState>,
 }
 
-/// The work that raft has for us.
+/// The work from one raft-rs `Ready`.
 #[derive(Debug, Default)]
 pub(crate) struct Turn {
     pub(in super::super) write: Option<Write>,
     pub(in super::super) messages: Vec<Message>,
     pub(in super::super) decided: Vec<Decided>,
     pub(in super::super) reads: Vec<ReadState>,
-    /// The members are others from here on.
+    /// Whether the membership has changed.
     pub(in super::super) members_changed: bool,
 }
 
 impl Node {
-    /// Takes the work that raft has, if it has any. Its write must go to the disk in order and what
-    /// was decided to the applier in order; messages may go at once.
+    /// Takes Raft's pending work, if any. Writes must reach the disk in order, and `decided` must reach the applier in
+    /// order; `messages` may be sent immediately.
     pub(in super::super) fn turn(&mut self) -> Option<Turn> {
         if !self.raw.has_ready() {
             return None;
@@ -73,7 +73,7 @@ impl Node {
         let votes = self.note_hard_state(ready.hs());
         let base = self.replace_log(ready.snapshot(), &mut turn);
         let entries = ready.take_entries();
-        // What raft reads back while it is on its way to the disk.
+        // Keep the entries in memory: Raft reads them before they are synced.
         self.view.append(&entries);
         let must_write = ready.must_sync();
         let mut messages = ready.take_persisted_messages();
@@ -84,8 +84,8 @@ impl Node {
             self.voting = Some(number);
         }
         if self.voting.is_none() {
-            // They say that we heard the leader, not what is on our disk: a slow disk must not
-            // make us look dead. A new term has to be durable first.
+            // Send heartbeat responses without waiting for the disk. They promise nothing about the log, and a slow
+            // disk must not make this member look dead. A new term or vote must be durable first, though.
             let (beats, rest) = messages
                 .into_iter()
                 .partition(|m| m.get_msg_type() == MessageType::MsgHeartbeatResponse);
@@ -120,8 +120,8 @@ impl Node {
         Some(turn)
     }
 
-    /// Keeps a new hard state for the next write; whether it is a new term or vote, which others
-    /// may only hear of once it is durable.
+    /// Stores a new hard state for the next write. Returns whether the term or vote changed, which must be durable
+    /// before any peer learns of it.
     fn note_hard_state(&mut self, hard_state: Option<&HardState>) -> bool {
         let Some(new) = hard_state else { return false };
         let votes = (new.term, new.vote) != self.voted;
@@ -130,7 +130,7 @@ impl Node {
         votes
     }
 
-    /// Lets a snapshot that raft has accepted take the place of the log and of the state.
+    /// Replaces the log and the state with a snapshot that Raft has accepted.
     fn replace_log(&mut self, snapshot: &Snapshot, turn: &mut Turn) -> Option<Base> {
         if snapshot.is_empty() {
             return None;
@@ -174,10 +174,10 @@ impl Node {
                     .and_then(|change| self.raw.apply_conf_change(&change)),
             ),
         };
-        // Whatever is wrong with a change is wrong for every member alike: all of them skip it.
+        // An invalid change is invalid on every member, so all of them skip it.
         let members = changed.map(|changed| {
             changed.unwrap_or_else(|err| {
-                tracing::error!(%err, index = entry.index, "a change of members was skipped");
+                tracing::error!(%err, index = entry.index, "skipped an invalid membership change");
                 self.raw.raft.prs().conf().to_conf_state()
             })
         });
@@ -196,7 +196,8 @@ impl Node {
         }
     }
 
-    /// The proposals that stand at this place; those whose place went to another are answered.
+    /// Returns the local proposals that were committed at this index and term. Fails those that another leader's
+    /// entries overwrote.
     fn take_pending(&mut self, index: u64, term: u64) -> Option<Vec<Proposal>> {
         while self
             .pending
@@ -216,7 +217,7 @@ impl Node {
         None
     }
 
-    /// Once another leads, nobody may ever tell us what became of our entries.
+    /// After leadership is lost, fails the pending proposals: their outcome may never become known.
     fn notice_lost_leadership(&mut self) {
         let leads = self.leads();
         if self.led.is_some() && leads != self.led {

@@ -1,4 +1,4 @@
-//! Throughput and latency of the API: durable creates, reads of one object, lists of many.
+//! Benchmarks the API's throughput and latency: durable creates, single-object reads and large lists.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ use crate::report::Row;
 
 const ROUNDS: usize = 3;
 const ROUND: Until = Until::Elapsed(Duration::from_secs(5));
-/// Until caches, allocator and TLS sessions are what they will be.
+/// The warm-up time for caches, the allocator and TLS sessions.
 const WARM_UP: Until = Until::Elapsed(Duration::from_secs(2));
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/bench/pods";
@@ -23,7 +23,7 @@ const DATA_BYTES: usize = 1000;
 const LISTED_PODS: u64 = 5000;
 const PAGE: u64 = 500;
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let cluster = Cluster::server();
     let identity = [cluster.identity_of(0)];
@@ -61,7 +61,7 @@ pub(crate) fn rows() -> Vec<Row> {
     rows
 }
 
-/// Creates of ConfigMaps of 1 KB, with names that start with `prefix`.
+/// A request generator that creates 1 KB ConfigMaps with names that start with `prefix`.
 pub(crate) fn create(prefix: &str) -> impl Fn(u64) -> Call + Send + Sync + 'static {
     let prefix = prefix.to_owned();
     let value = "x".repeat(DATA_BYTES);
@@ -75,14 +75,14 @@ pub(crate) fn create(prefix: &str) -> impl Fn(u64) -> Call + Send + Sync + 'stat
     }
 }
 
-/// A round and the server's CPU time in it.
+/// Runs a round and returns it with the CPU time that the server used.
 fn measured(server: Pid, round: impl FnOnce() -> Round) -> (Round, Duration) {
     let before = machine::cpu(server);
     let round = round();
     (round, machine::cpu(server).saturating_sub(before))
 }
 
-/// Rate, latencies and CPU per request; `goals` are the least rate and the most CPU in ms.
+/// Rows for rate, latency and CPU per request. `goals` holds the minimum rate and the maximum CPU time in ms.
 fn figures(name: &str, rounds: &[(Round, Duration)], goals: Option<(f64, f64)>) -> Vec<Row> {
     let of = |figure: &dyn Fn(&Round) -> f64| -> Vec<f64> {
         rounds.iter().map(|(round, _)| figure(round)).collect()
@@ -109,7 +109,7 @@ fn figures(name: &str, rounds: &[(Round, Duration)], goals: Option<(f64, f64)>) 
     ]
 }
 
-/// A list of many pods, whole and by its first page.
+/// Measures listing many pods, both in full and as a first page.
 fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
     let api = cluster.api();
     api.create(
@@ -121,7 +121,7 @@ fn lists(cluster: &Cluster, identity: &[Identity]) -> Vec<Row> {
     });
 
     let mut rows = listed(cluster, "");
-    // The pods of ReplicaSets have no `managedFields`, and are half as large.
+    // Repeat without `managedFields`. Pods of ReplicaSets have none, which halves their size.
     load::drive(identity, 16, Until::Sent(LISTED_PODS), 200, |number| {
         Call::merge(
             &format!("{PODS}/front-{number:04}"),
@@ -169,9 +169,10 @@ fn listed(cluster: &Cluster, which: &str) -> Vec<Row> {
     rows
 }
 
-/// Waits until a server has done what the creates left behind, so that its CPU time is the lists'.
+/// Waits until the server has finished its background work after the creates, so that it does not distort the CPU time
+/// of the lists.
 fn quiet(server: Pid) {
-    wait::until("the server is quiet", Duration::from_secs(60), || {
+    wait::until("the server is idle", Duration::from_secs(60), || {
         let before = machine::cpu(server);
         wait::pause(Duration::from_millis(500));
         let spent = machine::cpu(server).saturating_sub(before);
@@ -183,7 +184,7 @@ fn quiet(server: Pid) {
     });
 }
 
-/// A pod as a Deployment would make it. Its scheduler is none that runs, so that it stays as it is.
+/// A typical Deployment pod. It names a scheduler that does not exist, so it is never modified.
 fn pod(number: u64) -> serde_json::Value {
     let probe = json!({"httpGet": {"path": "/readyz", "port": 8080}, "periodSeconds": 5});
     let resources = json!({

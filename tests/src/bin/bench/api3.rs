@@ -1,5 +1,5 @@
-//! Durable creates on three servers against one: all connections to the leader, and spread evenly
-//! with two thirds forwarded; then the same while one follower is dead or stands still.
+//! Benchmarks durable creates on three servers against one server: with all connections to the leader, and spread
+//! evenly so that two thirds are forwarded. Also measures the leader's latency while a follower is killed or frozen.
 
 use std::time::Duration;
 
@@ -17,21 +17,21 @@ const SERVERS: usize = 3;
 const ROUNDS: usize = 7;
 const ROUND: Until = Until::Elapsed(Duration::from_secs(4));
 const WARM_UP: Until = Until::Elapsed(Duration::from_secs(2));
-/// Connections while a follower is ill.
+/// The number of connections in the rounds with a failed follower.
 const CONNECTIONS: usize = 64;
-/// Three servers should create at least this share of what one does.
+/// The goal for the rate of three servers, as a minimum fraction of one server's rate.
 const SHARE_LEAST: f64 = 0.5;
-/// A follower's illness may cost the leader's p99 so many per cent.
+/// The goal for how much a failed follower may raise the leader's p99, in percent.
 const ILLNESS_MOST: f64 = 20.0;
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let mut rows: Vec<Row> = [64, 256].into_iter().flat_map(against_one).collect();
     rows.extend(with_an_ill_follower());
     rows
 }
 
-/// Whom a round of load asks, and whose CPU time it costs.
+/// One load configuration: the servers that receive requests, and the processes whose CPU time is measured.
 struct Shape {
     name: &'static str,
     asked: Vec<Identity>,
@@ -39,14 +39,14 @@ struct Shape {
     others: Vec<Pid>,
 }
 
-/// A round, and the CPU time in it of the leader and of all servers.
+/// One round, with the CPU time used by the leader and by all servers.
 struct Taken {
     round: Round,
     leader: Duration,
     all: Duration,
 }
 
-/// Rounds on one server and on three alternate, so that a noisy minute hits all of them.
+/// Alternates rounds between one server and three, so that background noise affects all configurations equally.
 fn against_one(connections: usize) -> Vec<Row> {
     let single = Cluster::server();
     let mut three = Cluster::servers(SERVERS);
@@ -85,7 +85,7 @@ fn against_one(connections: usize) -> Vec<Row> {
             rounds.push(take(shape, connections, &prefix));
         }
     }
-    assert_eq!(three.leader(), leader, "the same server led all the time");
+    assert_eq!(three.leader(), leader, "the leader did not change");
     let [one, rest @ ..] = &taken;
     let mut rows = figures(connections, shapes[0].name, one);
     for (shape, rounds) in shapes.iter().skip(1).zip(rest) {
@@ -135,7 +135,7 @@ fn figures(connections: usize, shape: &str, taken: &[Taken]) -> Vec<Row> {
     ]
 }
 
-/// The leader's p99 with all three well, with one follower dead, and with one standing still.
+/// Measures the leader's p99 with three healthy servers, with one follower killed, and with one follower frozen.
 fn with_an_ill_follower() -> Vec<Row> {
     let mut three = Cluster::servers(SERVERS);
     let leader = three.leader();
@@ -158,7 +158,7 @@ fn with_an_ill_follower() -> Vec<Row> {
         three.process(follower).signal(Signal::CONT);
         wait_until_caught_up(&three, follower);
     }
-    assert_eq!(three.leader(), leader, "the same server led all the time");
+    assert_eq!(three.leader(), leader, "the leader did not change");
     let mut rows = vec![Row::new("leader's p99, all well", "ms", &well)];
     for (name, ill) in [("one follower dead", dead), ("one follower stopped", still)] {
         let change: Vec<f64> = ill

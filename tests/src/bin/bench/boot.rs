@@ -1,4 +1,4 @@
-//! From exec to the first good answer, and to the first running pod.
+//! Benchmarks startup: the time from exec to the first successful API response, and to the first running pod.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -14,14 +14,14 @@ use crate::report::Row;
 
 const ROUNDS: usize = 5;
 const GIVE_UP: Duration = Duration::from_secs(30);
-/// Between two looks: the resolution of these figures.
+/// The polling interval, which is also the resolution of the results.
 const LOOK: Duration = Duration::from_millis(2);
 const IMAGE: &str = "skiff-bench/busybox:1";
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     Engine::default().busybox_image(IMAGE);
-    // The first boot on a machine also makes the pause image.
+    // Discard the first boot, because it also builds the pause image.
     boot();
     let (mut api, mut pod) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
@@ -30,7 +30,7 @@ pub(crate) fn rows() -> Vec<Row> {
         pod.push(pod_ms);
     }
     let binary = std::fs::metadata(skiff::binary())
-        .expect("the binary is there")
+        .expect("the binary exists")
         .len();
     let megabytes = u32::try_from(binary / 1000).map_or(f64::NAN, f64::from) / 1000.0;
     vec![
@@ -40,9 +40,9 @@ pub(crate) fn rows() -> Vec<Row> {
     ]
 }
 
-/// One `skiff dev` from nothing to its end: time to the API and to a pod, in ms.
+/// Starts and stops a fresh `skiff dev`. Returns the times until the API responds and until a pod runs, in ms.
 fn boot() -> (f64, f64) {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let data = folder.path().join("dev");
     let pods = free_range();
     let began = Instant::now();
@@ -65,7 +65,7 @@ fn boot() -> (f64, f64) {
         .expect("skiff starts");
 
     let kubeconfig = data.join("admin.kubeconfig");
-    let api = look("the API answers", || {
+    let api = look("the API responds", || {
         let api = kubeconfig
             .is_file()
             .then(|| Api::new(Identity::of(&kubeconfig)))?;
@@ -86,8 +86,8 @@ fn boot() -> (f64, f64) {
     });
     let pod_ms = began.elapsed().as_secs_f64() * 1000.0;
 
-    dev.kill().expect("end skiff");
-    dev.wait().expect("skiff ends");
+    dev.kill().expect("kill skiff");
+    dev.wait().expect("skiff exits");
     forget(&Engine::default(), &instance_label(&data), &data, &pods);
     (api_ms, pod_ms)
 }
@@ -98,7 +98,10 @@ fn look<T>(fact: &str, mut look: impl FnMut() -> Option<T>) -> T {
         if let Some(found) = look() {
             return found;
         }
-        assert!(began.elapsed() < GIVE_UP, "{fact}: not within {GIVE_UP:?}");
+        assert!(
+            began.elapsed() < GIVE_UP,
+            "{fact}: timed out after {GIVE_UP:?}"
+        );
         wait::pause(LOOK);
     }
 }

@@ -1,5 +1,5 @@
-//! For how long nobody can write after a leader was killed, and whether anything acknowledged is
-//! lost by it: three servers, and etcd's three members under the same clients beside them.
+//! Benchmarks failover: how long writes are unavailable after the leader is killed, and whether any acknowledged write
+//! is lost. Compares three Skiff servers with three etcd members, using the same clients.
 
 mod etcd;
 mod group;
@@ -15,25 +15,25 @@ use stream::Stream;
 
 use crate::report::Row;
 
-/// A group that takes longer to elect a leader has failed.
+/// The timeout for electing a new leader.
 const GIVE_UP: Duration = Duration::from_secs(60);
-/// Writes flow undisturbed for this long before each kill.
+/// How long writes run undisturbed before each kill.
 const UNDISTURBED_MS: u64 = 500;
-/// Kills strike within this time after that, so that they fall at any moment between two heartbeats.
+/// The range of an additional delay before each kill, so that kills land at varying points between two heartbeats.
 const STRIKE_WITHIN_MS: u64 = 250;
 
-/// What a row of kills came to.
+/// The results of a series of leader kills.
 struct Found {
     /// From each kill until the first client's write succeeded, in ms.
     first: Vec<f64>,
     /// From each kill until every client's write had succeeded, in ms.
     all: Vec<f64>,
     acknowledged: usize,
-    /// Acknowledged writes that at least one server does not have at the end.
+    /// The number of acknowledged writes that are missing from at least one server at the end.
     lost: usize,
 }
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(kills: u32) -> Vec<Row> {
     let ours = strike(skiff::Servers::start(), kills);
     let mut rows = figures("skiff", &ours, true);
@@ -91,8 +91,8 @@ fn figures(who: &str, found: &Found, judged: bool) -> Vec<Row> {
     ]
 }
 
-/// Kills one leader after the other under a stream of writes; each is back and has caught up before
-/// the next is killed.
+/// Kills the leader repeatedly under a stream of writes. Each killed server restarts and catches up before the next
+/// kill.
 fn strike(mut group: impl Group, kills: u32) -> Found {
     let stream = Stream::start(group.endpoints());
     let (mut first, mut all) = (Vec::new(), Vec::new());
@@ -104,7 +104,7 @@ fn strike(mut group: impl Group, kills: u32) -> Found {
         let leader = group.leader();
         let killed = Instant::now();
         group.kill(leader);
-        // What was sent before this moment may have been answered by the leader that is gone.
+        // Count only writes sent after this point: the old leader may have acknowledged earlier ones.
         let gone = Instant::now();
         let times = wait_for_all(&stream, gone);
         let since: Vec<f64> = times
@@ -131,7 +131,7 @@ fn strike(mut group: impl Group, kills: u32) -> Found {
     }
 }
 
-/// Waits until a write that was sent after `since` has succeeded for every client; returns when.
+/// Waits until every client has completed a write that was sent after `since`. Returns the completion times.
 fn wait_for_all(stream: &Stream, since: Instant) -> Vec<Instant> {
     wait::until("every client can write", GIVE_UP, || {
         let times = stream.first_taken(since);
@@ -139,11 +139,11 @@ fn wait_for_all(stream: &Stream, since: Instant) -> Vec<Instant> {
         times
             .into_iter()
             .collect::<Option<Vec<_>>>()
-            .ok_or_else(|| format!("{stuck} can't; {}", stream.last_failure()))
+            .ok_or_else(|| format!("{stuck} clients cannot write; {}", stream.last_failure()))
     })
 }
 
-/// The smallest of the times that `share` per cent of them do not exceed.
+/// The `share`-th percentile of `times`, by the nearest-rank method.
 fn quantile(times: &[f64], share: usize) -> f64 {
     let mut sorted = times.to_vec();
     sorted.sort_by(f64::total_cmp);

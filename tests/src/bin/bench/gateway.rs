@@ -1,10 +1,9 @@
-//! The gateway beside nginx and HAProxy: requests per second, latency and CPU time on the same way to
-//! the same backends, and what ten thousand idle connections keep in memory.
+//! Benchmarks the gateway against nginx and HAProxy with the same routes and backends: requests per second, latency,
+//! CPU time, and the memory used by 10,000 idle connections.
 //!
-//! All three look at the path's prefix, send a request to that one of three backends which has the
-//! fewest under way, keep connections on both sides, and tell the backend who asked. Load generator
-//! and backends run in this process; they share the cores with the proxy, which is why the proxy's
-//! CPU time stands beside its rate.
+//! All three route by path prefix, pick the least loaded of three backends, use keep-alive on both sides, and add
+//! forwarding headers. The load generator and the backends run in this process and share the cores with the proxy, so
+//! the proxy's CPU time is reported along with its rate.
 
 mod answer;
 mod backends;
@@ -22,30 +21,30 @@ use proxy::Proxy;
 use crate::machine;
 use crate::report::Row;
 
-/// The services, each behind the prefix of its name.
+/// The services. Each is routed by the path prefix `/NAME`.
 const SERVICES: [&str; 4] = ["users", "cart", "pay", "orders"];
-/// Pods of each service.
+/// The number of backends per service.
 const BACKENDS_EACH: usize = 3;
-/// Idle connections that a proxy should hold.
+/// The number of idle connections that a proxy should hold.
 const IDLE: usize = 10_000;
-/// Descriptors of a proxy with so many connections and of this process: each takes another one for
-/// every connection, in case that it leads to a backend. More than that are files and listeners.
+/// The file descriptor limit needed by a proxy and by this process: two per connection (client side and backend side),
+/// plus spares for files and listeners.
 const DESCRIPTORS: u64 = 2 * 10_000 + DESCRIPTORS_SPARE;
 const DESCRIPTORS_SPARE: u64 = 1024;
 
-/// The proxies, Skiff first: by name, and how each is started.
+/// The name and start function of each proxy, Skiff first.
 const PROXIES: [(&str, Start); 3] = [
     ("skiff", skiff::start),
     ("nginx", nginx::start),
     ("haproxy", haproxy::start),
 ];
 
-/// Starts a proxy before backends, for so many connections; nothing if it is not installed.
+/// Starts a proxy for these backends and this number of connections; `None` if it is not installed.
 type Start = fn(&Backends, usize) -> Option<Proxy>;
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(rounds: u32) -> Vec<Row> {
-    // Before any proxy is started, so that each may have as many.
+    // Raise the limit before starting any proxy, so that all of them inherit it.
     let descriptors = machine::allow_descriptors(DESCRIPTORS);
     let most = connections_max(descriptors);
     let backends = Backends::start();
@@ -54,7 +53,7 @@ pub(crate) fn rows(rounds: u32) -> Vec<Row> {
     rows
 }
 
-/// How many connections a proxy can have with so many descriptors.
+/// The number of connections that a proxy can hold with this file descriptor limit.
 fn connections_max(descriptors: u64) -> usize {
     let possible = descriptors.saturating_sub(DESCRIPTORS_SPARE) / 2;
     usize::try_from(possible).map_or(IDLE, |possible| possible.min(IDLE))

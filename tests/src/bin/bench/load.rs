@@ -1,4 +1,4 @@
-//! Load on the API: some connections, each sending its next request when the last is answered.
+//! A closed-loop load generator for the API: each connection sends its next request when the previous response arrives.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,29 +9,29 @@ use skiff_tests::api::{Call, Identity};
 /// When a round ends.
 #[derive(Clone, Copy)]
 pub(crate) enum Until {
-    /// So much time has passed.
+    /// After this much time.
     Elapsed(Duration),
-    /// So many requests were sent.
+    /// After this many requests.
     Sent(u64),
 }
 
-/// What one round of load came to.
+/// The results of one round of load.
 pub(crate) struct Round {
-    /// Answers per second.
+    /// Responses per second.
     pub(crate) rate: f64,
-    /// Half of the answers came within this, in ms.
+    /// The median latency, in ms.
     pub(crate) p50_ms: f64,
-    /// 99 of 100 answers came within this, in ms.
+    /// The 99th percentile latency, in ms.
     pub(crate) p99_ms: f64,
-    /// Answers in all.
+    /// The total number of responses.
     pub(crate) count: usize,
 }
 
-/// Asks over `connections`, spread evenly over `servers`, until a bound; `call` makes the request of
-/// a running number.
+/// Sends requests over `connections` connections, spread evenly over `servers`, until the limit is reached. `call`
+/// builds the request for a sequence number.
 ///
 /// # Panics
-/// If any answer is not of status `expected`: a figure for failures would mean nothing.
+/// If any response has a status other than `expected`, because the results would be meaningless.
 pub(crate) fn drive(
     servers: &[Identity],
     connections: usize,
@@ -39,7 +39,7 @@ pub(crate) fn drive(
     expected: u16,
     call: impl Fn(u64) -> Call + Send + Sync + 'static,
 ) -> Round {
-    // One thread: the other cores belong to the server.
+    // Use one thread, to leave the other cores to the server.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -69,7 +69,7 @@ pub(crate) fn drive(
                         }
                         let call = call(number);
                         let sent = Instant::now();
-                        let answer = connection.send(&call).await.expect("an answer");
+                        let answer = connection.send(&call).await.expect("a response");
                         latencies.push(sent.elapsed());
                         assert_eq!(answer.status, expected, "{}: {}", call.path, answer.text());
                     }
@@ -86,7 +86,7 @@ pub(crate) fn drive(
 }
 
 impl Round {
-    /// Counts answers up: how long each took, and how long all of them.
+    /// Computes the results from the request latencies and the round's duration.
     pub(crate) fn of(mut latencies: Vec<Duration>, elapsed: Duration) -> Self {
         latencies.sort();
         let quantile = |share: usize| {

@@ -1,4 +1,4 @@
-//! Facts of the machine and of processes, from `/proc`.
+//! Reads information about the machine and its processes from `/proc`.
 
 use std::fs;
 use std::process::Command;
@@ -7,10 +7,10 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit};
 use skiff_tests::skiff::{root, run};
 
-/// The kernel counts CPU time in these, on every machine that Linux runs on.
+/// The unit of CPU times in `/proc` (`USER_HZ`), which is 100 on all common Linux platforms.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// The commit under test; a tree with changes says so.
+/// The commit under test, marked as dirty if the tree has changes.
 pub(crate) fn commit() -> String {
     let describe = ["describe", "--always", "--dirty"];
     run(Command::new("git").args(describe).current_dir(root()))
@@ -19,7 +19,7 @@ pub(crate) fn commit() -> String {
         .to_owned()
 }
 
-/// Cores, processor, memory, kernel and Engine in one line.
+/// A one-line description of the cores, processor, memory, kernel and Docker version.
 pub(crate) fn describe() -> String {
     let cores = cores();
     let model = field("/proc/cpuinfo", "model name").unwrap_or_default();
@@ -34,17 +34,17 @@ pub(crate) fn describe() -> String {
     format!("{cores} cores ({model}), {memory}, Linux {kernel}, {engine}")
 }
 
-/// Cores that this process may use.
+/// The number of cores that this process may use.
 pub(crate) fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// CPU time that a process has used so far, in user and kernel.
+/// The user and system CPU time that a process has used so far.
 pub(crate) fn cpu(pid: Pid) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero()))
-        .expect("the process runs");
-    // The command's name may contain spaces, but it ends at the last parenthesis.
-    let (_, fields) = stat.rsplit_once(") ").expect("the kernel's format");
+        .expect("the process is running");
+    // The command name may contain spaces, so split after its closing parenthesis.
+    let (_, fields) = stat.rsplit_once(") ").expect("a well-formed stat file");
     let fields: Vec<&str> = fields.split(' ').collect();
     let ticks: u64 = [11, 12]
         .iter()
@@ -56,20 +56,20 @@ pub(crate) fn cpu(pid: Pid) -> Duration {
 /// Resident memory of a process in MB (10^6 bytes).
 pub(crate) fn resident_mb(pid: Pid) -> f64 {
     let path = format!("/proc/{}/status", pid.as_raw_nonzero());
-    megabytes(&field(&path, "VmRSS").expect("the process runs"))
+    megabytes(&field(&path, "VmRSS").expect("the process is running"))
 }
 
-/// From the kernel's `1234 kB`, which are of 1024 bytes.
+/// Converts a `/proc` size such as `1234 kB`, in units of 1024 bytes, to MB.
 fn megabytes(text: &str) -> f64 {
     let kilobytes: u32 = text
         .trim_end_matches(" kB")
         .trim()
         .parse()
-        .expect("the kernel's format");
+        .expect("a size in kB");
     f64::from(kilobytes) * 1.024 / 1000.0
 }
 
-/// A process and those that it has started, and they, and so on.
+/// A process and all its descendants.
 pub(crate) fn family(pid: Pid) -> Vec<Pid> {
     let parents = parents();
     let mut family = vec![pid];
@@ -82,14 +82,14 @@ pub(crate) fn family(pid: Pid) -> Vec<Pid> {
     family
 }
 
-/// Every process and its parent.
+/// The pid of every process, with the pid of its parent.
 fn parents() -> Vec<(Pid, Pid)> {
-    let entries = fs::read_dir("/proc").expect("there is /proc").flatten();
+    let entries = fs::read_dir("/proc").expect("/proc is readable").flatten();
     let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
     let number = |text: &str| Pid::from_raw(text.parse().ok()?);
     names
         .filter_map(|name| {
-            // Other people's processes may end at any moment.
+            // Skip processes that exit during the scan.
             let stat = fs::read_to_string(format!("/proc/{name}/stat")).ok()?;
             let (_, fields) = stat.rsplit_once(") ")?;
             Some((number(&name)?, number(fields.split(' ').nth(1)?)?))
@@ -97,25 +97,25 @@ fn parents() -> Vec<(Pid, Pid)> {
         .collect()
 }
 
-/// CPU time that a family of processes has used so far.
+/// The total CPU time that these processes have used so far.
 pub(crate) fn cpu_of(family: &[Pid]) -> Duration {
     family.iter().copied().map(cpu).sum()
 }
 
-/// Resident memory of a family of processes in MB. What several of them share counts once.
+/// The total resident memory of these processes in MB. Shared pages are counted once.
 pub(crate) fn resident_mb_of(family: &[Pid]) -> f64 {
     if let [only] = family {
         return resident_mb(*only);
     }
     let share = |pid: &Pid| {
         let path = format!("/proc/{}/smaps_rollup", pid.as_raw_nonzero());
-        megabytes(&field(&path, "Pss:").expect("the process runs"))
+        megabytes(&field(&path, "Pss:").expect("the process is running"))
     };
     family.iter().map(share).sum()
 }
 
-/// Lets this process, and those that it will start, have so many descriptors, or as many as it may;
-/// returns how many.
+/// Raises the file descriptor limit of this process and its future children to `wanted`, or as far as permitted.
+/// Returns the new limit.
 pub(crate) fn allow_descriptors(wanted: u64) -> u64 {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let limit = |current, maximum| Rlimit {
@@ -127,9 +127,9 @@ pub(crate) fn allow_descriptors(wanted: u64) -> u64 {
     if setrlimit(Resource::Nofile, limit(wanted, raised)).is_ok() {
         return wanted;
     }
-    // Only a privileged process may have more than it was given.
+    // Only a privileged process can raise the hard limit, so fall back to the current one.
     let given = maximum.map_or(wanted, |maximum| maximum.min(wanted));
-    setrlimit(Resource::Nofile, limit(given, maximum)).expect("a limit below the highest");
+    setrlimit(Resource::Nofile, limit(given, maximum)).expect("set a limit within the hard limit");
     given
 }
 

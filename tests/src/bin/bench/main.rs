@@ -1,6 +1,6 @@
-//! `bench NAME…`: measures the built `skiff` against its targets, and where the Docker Engine is the
-//! limit against the Engine itself. Prints a table; `--json FILE` keeps the same as JSON. Server CPU
-//! stands beside wall time, since it survives a noisy machine.
+//! `bench NAME…`: measures the built `skiff` against its performance goals, and against plain Docker where Docker is
+//! the bottleneck. Prints a table; `--json FILE` also saves the results as JSON. Server CPU time is reported next to
+//! wall time, because it is less sensitive to machine noise.
 
 mod api;
 mod api3;
@@ -30,13 +30,13 @@ use std::process::ExitCode;
 use options::Options;
 use report::{Report, Row};
 
-/// Measures, and returns what it found.
+/// Runs a benchmark and returns its result rows.
 type Measure = fn(&Options) -> Vec<Row>;
 
-/// A benchmark, and by which names it is asked for.
+/// A benchmark and the names that select it.
 struct Bench {
     name: &'static str,
-    /// Another benchmark that brings this one along.
+    /// The name of another benchmark that also selects this one.
     with: Option<&'static str>,
     measure: Measure,
 }
@@ -94,7 +94,7 @@ fn main() -> ExitCode {
         })
         .collect();
     if let Some(path) = &options.json {
-        let text = serde_json::to_string_pretty(&reports).expect("a report is plain data");
+        let text = serde_json::to_string_pretty(&reports).expect("a report serializes to JSON");
         if let Err(why) = std::fs::write(path, text + "\n") {
             eprintln!("bench: write {}: {why}", path.display());
             return ExitCode::FAILURE;

@@ -1,4 +1,4 @@
-//! What an idle server and an idle agent keep in memory.
+//! Measures the memory and CPU use of an idle server and an idle agent.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use skiff_tests::wait;
 use crate::machine;
 use crate::report::Row;
 
-/// Long enough for start-up buffers to be given back and every timer to have run.
+/// Long enough for startup buffers to be released and for every timer to have fired.
 const IDLE: Duration = Duration::from_secs(60);
 const SAMPLES: usize = 10;
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let mut cluster = Cluster::with_agents(1);
     let agent_name = format!("{}-1", cluster.prefix);

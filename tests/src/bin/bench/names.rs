@@ -1,5 +1,5 @@
-//! How soon a node's resolver answers a name of the cluster: threads that ask one question after the
-//! other, as pods' resolver libraries do.
+//! Measures the latency of a node's DNS server for cluster names. Each client thread sends one query at a time, as a
+//! pod's resolver library does.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 use crate::load::Round;
 use crate::report::Row;
 
-/// Questions of each client.
+/// The number of queries per client.
 const QUESTIONS: u16 = 20_000;
-/// Clients at once, beside a lone one.
+/// The number of clients in the concurrent round.
 const CLIENTS: usize = 16;
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// The type and class of an address of the internet.
+/// The DNS query type A and class IN.
 const ADDRESS: [u8; 4] = [0, 1, 0, 1];
 
-/// The figures of a resolver that knows these services of namespace `default`: the clients ask for
-/// one after the other.
+/// Measures a DNS server by querying these Services of namespace `default` in rotation.
 pub(crate) fn rows(resolver: Ipv4Addr, services: &[String]) -> Vec<Row> {
     let questions: Vec<Vec<u8>> = services.iter().map(|name| question(name)).collect();
     let mut rows = Vec::new();
@@ -45,7 +44,7 @@ fn drive(resolver: Ipv4Addr, clients: usize, questions: &[Vec<u8>]) -> Round {
             .collect();
         let joined = all.into_iter().map(|one| one.join());
         joined
-            .flat_map(|latencies| latencies.expect("every question is answered"))
+            .flat_map(|latencies| latencies.expect("every query gets a response"))
             .collect()
     });
     Round::of(latencies, began.elapsed())
@@ -53,28 +52,30 @@ fn drive(resolver: Ipv4Addr, clients: usize, questions: &[Vec<u8>]) -> Round {
 
 fn client(resolver: Ipv4Addr, questions: &[Vec<u8>]) -> Vec<Duration> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a socket");
-    socket.connect((resolver, 53)).expect("an address");
-    socket.set_read_timeout(Some(ANSWER_MAX)).expect("a bound");
+    socket.connect((resolver, 53)).expect("connect the socket");
+    socket
+        .set_read_timeout(Some(ANSWER_MAX))
+        .expect("set the read timeout");
     let mut latencies = Vec::with_capacity(usize::from(QUESTIONS));
     let mut answer = [0; 512];
     for (id, question) in (0..QUESTIONS).zip(questions.iter().cycle()) {
         let id = id.to_be_bytes();
         let message = [&id[..], question].concat();
         let sent = Instant::now();
-        socket.send(&message).expect("a way to the resolver");
-        let length = socket.recv(&mut answer).expect("an answer");
+        socket.send(&message).expect("send the query");
+        let length = socket.recv(&mut answer).expect("a response");
         latencies.push(sent.elapsed());
         let (head, count) = (&answer[..4], &answer[6..8]);
         assert!(
             length > message.len() && head[..2] == id && head[3] & 0x0f == 0 && count == [0, 1],
-            "not an address: {:?}",
+            "the response is not a single A record: {:?}",
             &answer[..length]
         );
     }
     latencies
 }
 
-/// A question for a service's address, all but its id: recursion is desired.
+/// A DNS query for a Service's address with recursion desired, without the leading id.
 fn question(service: &str) -> Vec<u8> {
     let mut bytes = vec![1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in [service, "default", "svc", "cluster", "local"] {

@@ -1,47 +1,47 @@
-//! What the command line asks of the benchmarks.
+//! The command-line options of the benchmarks.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 
-/// Minutes of writes in `slowdisk`, for each of its two parts.
+/// The default duration of each of the two parts of `slowdisk`, in minutes.
 const MINUTES: u32 = 10;
-/// Leaders that `failover` kills.
+/// The default number of leader kills in `failover`.
 const KILLS: u32 = 30;
-/// Nodes whose power `outage` cuts.
+/// The default number of simulated power cuts in `outage`.
 const OUTAGES: u32 = 20;
-/// Rounds of `gateway` for each proxy and number of connections.
+/// The default number of `gateway` rounds for each proxy and connection count.
 const ROUNDS: u32 = 5;
-/// Pods that `schedule` places.
+/// The default number of pods in `schedule`.
 const PODS: u32 = 50_000;
-/// Megabytes that `streams` copies.
+/// The default number of megabytes that `streams` copies.
 const MEGABYTES: u32 = 1000;
 
-/// The command line, read.
+/// The parsed command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Options {
-    /// Benchmarks by name; all of them if none is named.
+    /// The benchmarks to run; empty means all.
     pub(crate) names: Vec<String>,
-    /// Where the figures go as JSON.
+    /// The file to which the results are written as JSON.
     pub(crate) json: Option<PathBuf>,
-    /// How long each part of `slowdisk` writes.
+    /// The duration of each part of `slowdisk`, in minutes.
     pub(crate) minutes: u32,
     /// How many leaders `failover` kills.
     pub(crate) kills: u32,
     /// How often `outage` cuts the power of a node.
     pub(crate) outages: u32,
-    /// How often `gateway` measures each proxy.
+    /// How many rounds `gateway` runs for each proxy.
     pub(crate) rounds: u32,
-    /// How many pods `schedule` places.
+    /// How many pods `schedule` schedules.
     pub(crate) pods: u32,
-    /// How much `streams` copies.
+    /// How many megabytes `streams` copies.
     pub(crate) megabytes: u32,
 }
 
 impl Options {
-    /// Reads the arguments; `known` are the names that there are.
+    /// Parses the arguments. `known` lists the valid benchmark names.
     ///
     /// # Errors
-    /// What is wrong with them, in words.
+    /// A message that describes the invalid argument.
     pub(crate) fn parse(
         args: impl IntoIterator<Item = String>,
         known: &[&str],
@@ -67,13 +67,13 @@ impl Options {
                 "--pods" => options.pods = at_least_one(&arg, args.next())?,
                 "--rounds" => options.rounds = at_least_one(&arg, args.next())?,
                 name if known.contains(&name) => options.names.push(arg),
-                other => return Err(format!("no bench is called `{other}`")),
+                other => return Err(format!("unknown benchmark `{other}`")),
             }
         }
         Ok(options)
     }
 
-    /// Whether a benchmark is to run.
+    /// Whether the benchmark is selected.
     pub(crate) fn wants(&self, name: &str) -> bool {
         self.names.is_empty() || self.names.iter().any(|wanted| wanted == name)
     }
@@ -82,13 +82,13 @@ impl Options {
 fn at_least_one(flag: &str, text: Option<String>) -> Result<u32, String> {
     let number = value(flag, text)?;
     if number == 0 {
-        return Err(format!("{flag}: at least 1"));
+        return Err(format!("{flag}: must be at least 1"));
     }
     Ok(number)
 }
 
 fn value<T: FromStr>(flag: &str, text: Option<String>) -> Result<T, String> {
-    let text = text.ok_or_else(|| format!("{flag}: a value must follow"))?;
+    let text = text.ok_or_else(|| format!("{flag}: a value is required"))?;
     text.parse()
         .map_err(|_| format!("{flag}: `{text}` is not a number"))
 }
@@ -116,10 +116,10 @@ mod tests {
                 "--rounds 2 boot",
                 Ok((true, false, [MINUTES, KILLS, OUTAGES, 2])),
             ),
-            ("--kills 0", Err("--kills: at least 1")),
-            ("--kills", Err("--kills: a value must follow")),
+            ("--kills 0", Err("--kills: must be at least 1")),
+            ("--kills", Err("--kills: a value is required")),
             ("--minutes soon", Err("--minutes: `soon` is not a number")),
-            ("bots", Err("no bench is called `bots`")),
+            ("bots", Err("unknown benchmark `bots`")),
         ];
         for (line, expected) in cases {
             let args = line.split_whitespace().map(str::to_owned);

@@ -1,5 +1,5 @@
-//! How long a service feels it that the power of a node is cut, with default settings: until no request
-//! fails any more, and until as many replicas as before answer.
+//! Measures how long a Service is affected when a node loses power, with default settings: the time until no more
+//! requests fail, and until the full number of replicas is serving again.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
@@ -9,16 +9,16 @@ use skiff_tests::wait;
 use crate::report::Row;
 use crate::town::{Town, count, tell};
 
-/// The Engines that are left start a third of them, on the processors that all hosts share.
+/// The replica counts to measure. The remaining hosts must start a third of them, on CPUs that all hosts share.
 const REPLICAS: [usize; 2] = [9, 30];
-/// Enough to see when requests fail. More would take processors from the Engines.
+/// The request interval: short enough to see when requests fail, without taking CPU time from Docker.
 const PACE: Duration = Duration::from_millis(100);
-/// Before and after each outage.
+/// The pause before and after each outage.
 const CALM: Duration = Duration::from_secs(2);
-/// What users are promised, in seconds.
+/// The documented failover time, in seconds.
 const SERVED_MAX: f64 = 5.0;
 
-/// All figures of this benchmark, over so many outages.
+/// Runs the benchmark with this many outages and returns its result rows.
 pub(crate) fn rows(outages: u32) -> Vec<Row> {
     REPLICAS
         .into_iter()
@@ -26,14 +26,17 @@ pub(crate) fn rows(outages: u32) -> Vec<Row> {
         .collect()
 }
 
-/// The figures of a service with so many replicas in all.
+/// The result rows for a Service with `all` replicas.
 fn with(all: usize, outages: u32) -> Vec<Row> {
     let mut town = Town::start(all);
     let mut whole = Vec::new();
     let mut failing: BTreeMap<String, Vec<f64>> = BTreeMap::new();
     for number in 1..=outages {
         let replicas = town.replicas_at_stake();
-        assert!(replicas >= all / 3, "the node has less than its share");
+        assert!(
+            replicas >= all / 3,
+            "the node runs less than a third of the replicas"
+        );
         let load = town.load(PACE);
         wait::pause(CALM);
         let (lost, began) = (SystemTime::now(), Instant::now());

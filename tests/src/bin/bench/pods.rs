@@ -1,5 +1,5 @@
-//! How fast one agent starts pods, against the Docker Engine doing the same by itself: two creates
-//! and two starts for each pod, at most twice as many in flight as there are cores.
+//! Measures how fast one agent starts pods, compared with making the same calls to Docker directly: two creates and two
+//! starts per pod, with at most two pods in flight per core.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -18,22 +18,22 @@ use crate::machine;
 use crate::report::Row;
 
 const ROUNDS: usize = 7;
-/// From one pod to this many.
+/// The Deployment is scaled from one pod to this many.
 const PODS: usize = 50;
 const GIVE_UP: Duration = Duration::from_secs(300);
 const IMAGE: &str = "skiff-bench/busybox:1";
-/// The "cluster" under whose label the Engine's own round is found and removed.
+/// The instance label value for the direct Docker rounds, by which their containers are found and removed.
 const RAW: &str = "skiff-bench-raw";
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let engine = Engine::default();
     engine.busybox_image(IMAGE);
-    // What a round that was interrupted left would be in the way.
+    // Remove the leftovers of an interrupted run.
     engine.remove(&format!("{INSTANCE_LABEL}={RAW}"));
     let (mut skiff, mut raw, mut ratio) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
-        // Alternating, so that a noisy minute hits both.
+        // Alternate between the two, so that background noise affects both equally.
         let ours = PODS_STARTED / by_skiff().as_secs_f64();
         let theirs = PODS_STARTED / by_engine().as_secs_f64();
         engine.remove(&format!("{INSTANCE_LABEL}={RAW}"));
@@ -48,7 +48,7 @@ pub(crate) fn rows() -> Vec<Row> {
     ]
 }
 
-/// Those between the first and the last.
+/// The number of pods started in a timed round: `PODS` minus the initial one.
 const PODS_STARTED: f64 = 49.0;
 
 /// Scales a Deployment from 1 to 50 and waits until all are Ready.
@@ -82,22 +82,22 @@ fn by_skiff() -> Duration {
         if ready == PODS {
             Ok(())
         } else {
-            Err(format!("{ready} are"))
+            Err(format!("{ready} are Ready"))
         }
     });
     began.elapsed()
 }
 
-/// The same creates and starts with nobody in between.
+/// Times the same creates and starts through Docker's API directly.
 fn by_engine() -> Duration {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .expect("a runtime");
     runtime.block_on(async {
-        let docker = Docker::connect_with_local_defaults().expect("the Engine's socket");
+        let docker = Docker::connect_with_local_defaults().expect("connect to Docker");
         let network = NetworkCreateRequest {
-            // A network of an earlier round may be stuck in the Engine.
+            // Use a unique name, because Docker may have failed to remove the network of an earlier round.
             name: format!("{RAW}-{}", began_at()),
             labels: Some([(INSTANCE_LABEL.to_owned(), RAW.to_owned())].into()),
             ..NetworkCreateRequest::default()
@@ -106,7 +106,7 @@ fn by_engine() -> Duration {
         docker
             .create_network(network)
             .await
-            .expect("make a network");
+            .expect("create a network");
         let began = Instant::now();
         let in_flight = Arc::new(Semaphore::new(machine::cores() * 2));
         let pods: Vec<_> = (1..PODS)
@@ -114,20 +114,23 @@ fn by_engine() -> Duration {
                 let (docker, in_flight) = (docker.clone(), Arc::clone(&in_flight));
                 let network = Arc::clone(&name);
                 tokio::spawn(async move {
-                    let _permit = in_flight.acquire().await.expect("nobody closes it");
+                    let _permit = in_flight
+                        .acquire()
+                        .await
+                        .expect("the semaphore is never closed");
                     let sandbox = start(&docker, &network).await;
                     start(&docker, &format!("container:{sandbox}")).await;
                 })
             })
             .collect();
         for pod in pods {
-            pod.await.expect("the Engine starts it");
+            pod.await.expect("Docker starts the containers");
         }
         began.elapsed()
     })
 }
 
-/// Milliseconds of the calendar: no two rounds share one.
+/// The current Unix time in milliseconds, which is unique for each round.
 fn began_at() -> u128 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.expect("after 1970").as_millis()

@@ -1,4 +1,4 @@
-//! What a benchmark found, as a table for people and as JSON for machines.
+//! Benchmark results, formatted as a Markdown table or as JSON.
 
 use std::fmt;
 
@@ -6,25 +6,25 @@ use serde::Serialize;
 
 use crate::machine;
 
-/// One figure.
+/// One measured result.
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     /// What was measured.
     pub(crate) name: String,
     /// The median over the rounds.
     pub(crate) value: f64,
-    /// Its unit.
+    /// The unit of the value.
     pub(crate) unit: &'static str,
-    /// What it should be; none for figures that only explain others.
+    /// The goal; `None` for purely informational rows.
     pub(crate) target: Option<Target>,
-    /// Lowest and highest of the rounds.
+    /// The lowest and highest value over the rounds.
     pub(crate) spread: [f64; 2],
-    /// Why there is no value.
+    /// Why the value could not be measured, if that is the case.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) absent: Option<&'static str>,
 }
 
-/// A bound that a figure should keep.
+/// The goal for a result.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Target {
@@ -33,7 +33,7 @@ pub(crate) enum Target {
 }
 
 impl Row {
-    /// The median of some rounds, with their spread.
+    /// A row with the median and the range of the given rounds.
     pub(crate) fn new(name: &str, unit: &'static str, rounds: &[f64]) -> Self {
         let mut sorted = rounds.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -50,7 +50,7 @@ impl Row {
         }
     }
 
-    /// A figure that could not be taken here; `why` stands in its place.
+    /// A row for a result that could not be measured. `why` is shown instead of a value.
     pub(crate) fn absent(name: &str, why: &'static str) -> Self {
         Self {
             absent: Some(why),
@@ -58,20 +58,20 @@ impl Row {
         }
     }
 
-    /// Says what it should be at most.
+    /// Sets an upper limit as the goal.
     pub(crate) fn at_most(mut self, bound: f64) -> Self {
         self.target = Some(Target::AtMost(bound));
         self
     }
 
-    /// Says what it should be at least.
+    /// Sets a lower limit as the goal.
     pub(crate) fn at_least(mut self, bound: f64) -> Self {
         self.target = Some(Target::AtLeast(bound));
         self
     }
 }
 
-/// One benchmark's rows, and where they come from.
+/// One benchmark's rows, with the commit and machine that produced them.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     bench: String,
@@ -81,7 +81,7 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Signs rows with commit and machine.
+    /// Creates a report for the current commit and machine.
     pub(crate) fn new(bench: &str, rows: Vec<Row>) -> Self {
         let bench = bench.to_owned();
         Self {
@@ -130,7 +130,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Three digits that matter; counts whole.
+/// Formats a value with about three significant digits. Integers get no decimals.
 fn short(value: f64) -> String {
     match value.abs() {
         _ if value.fract() == 0.0 => format!("{value:.0}"),

@@ -1,5 +1,5 @@
-//! What roles cost: the requests of `api` as a user with `edit` among a thousand bindings, in turn with the
-//! administrator, for whom no role is looked up.
+//! Measures the cost of RBAC. Runs the requests of the `api` benchmark as a user with the `edit` role among a thousand
+//! bindings, alternating with the administrator, who needs no role lookup.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::api::create;
 use crate::load::{self, Until};
 use crate::report::Row;
 
-/// Many short rounds: the difference is smaller than the drift of a machine.
+/// Many short rounds, because the difference is smaller than the machine's drift over time.
 const ROUNDS: usize = 41;
 const ROUND: Until = Until::Elapsed(Duration::from_millis(400));
 const BINDINGS: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings";
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let cluster = Cluster::server();
     let user = cluster.file(
@@ -39,7 +39,7 @@ pub(crate) fn rows() -> Vec<Row> {
                 || rate(&user, &format!("user-{round}")),
                 || rate(&admin, &format!("admin-{round}")),
             );
-            // Each goes first every other time.
+            // Alternate which of the two goes first.
             if round % 2 == 0 {
                 of_user() / of_admin()
             } else {

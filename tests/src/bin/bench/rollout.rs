@@ -1,6 +1,5 @@
-//! Whether rollouts and crashes are felt by those who ask: a service with four replicas on three
-//! hosts, under a steady load through the gateway and through its cluster address, over kept and
-//! over new connections.
+//! Measures whether clients notice rollouts and pod crashes. A Service with four replicas on three hosts is under
+//! steady load, through the gateway and its cluster IP, over both keep-alive and new connections.
 
 use std::time::Duration;
 
@@ -10,16 +9,17 @@ use crate::report::Row;
 use crate::town::{Town, count, tell};
 
 const REPLICAS: usize = 4;
-/// Together some hundred requests a second: the machine has time left for the rollout itself.
+/// The request interval per client. It gives a few hundred requests per second in total, which leaves CPU time for the
+/// rollout.
 const PACE: Duration = Duration::from_millis(10);
-/// Rolling updates under load.
+/// The number of rolling updates under load.
 const UPDATES: usize = 20;
-/// Pods killed under load.
+/// The number of pods killed under load.
 const KILLS: usize = 10;
-/// Between two kills: the killed pod is back long before.
+/// The pause between two kills, long enough for the killed pod to restart.
 const CALM: Duration = Duration::from_secs(6);
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let town = Town::start(REPLICAS);
     let mut rows = updates(&town);

@@ -1,8 +1,9 @@
-//! Placements per second: of the scheduler alone, and through the durable log.
+//! Measures pods scheduled per second, for the scheduler alone and through the durable log.
 //!
-//! For the log, all pods are created first and wait for one shared claim; the clock runs from its
-//! creation. The nodes have no agents. A new leader is patient with them for 13 s, so the servers
-//! are restarted before the nodes are created. A longer run also pays for all nodes falling silent.
+//! For the log measurement, all pods are created first and wait for one shared claim, and timing starts when that claim
+//! is created. The nodes have no agents. A new leader waits 13 s before it marks nodes as unreachable, so the servers
+//! are restarted just before the nodes are created. A longer run also includes the cost of all nodes becoming
+//! unreachable.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -20,11 +21,11 @@ const SETS: u32 = 50;
 const PODS_PER_NODE: u32 = 10;
 const ROUNDS: usize = 3;
 const WAIT_MAX: Duration = Duration::from_secs(600);
-/// Looking for a waiting pod costs the server a walk over the bound ones.
+/// The polling interval. Each poll for a pending pod makes the server scan all bound pods.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(pods: u32) -> Vec<Row> {
     let pods = pods.next_multiple_of(SETS);
     let parts = [
@@ -38,7 +39,7 @@ pub(crate) fn rows(pods: u32) -> Vec<Row> {
 
 fn alone(pods: u32, shape: &str, target: f64) -> Vec<Row> {
     let program = std::env::current_exe()
-        .expect("a path")
+        .expect("the path of this executable")
         .with_file_name("examples/placements");
     let rounds = [(); ROUNDS].map(|()| {
         let sizes = [pods / PODS_PER_NODE, pods, SETS].map(|size| size.to_string());

@@ -1,5 +1,5 @@
-//! How soon every node sends to an endpoint that became ready, whether any still sends to one that
-//! was removed, and how soon names are answered, while a thousand other services are there.
+//! Benchmarks Service routing with a thousand other Services present: how soon every node routes to a newly ready
+//! endpoint, whether any node still routes to a removed one, and DNS latency.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -17,20 +17,20 @@ use crate::report::Row;
 use crate::viewpoint::{PODS, Viewpoint, wait_until_ready};
 
 const NODES: usize = 3;
-/// The other services, each with so many endpoints.
+/// The number of background Services, and the number of endpoints in each.
 const SERVICES: u64 = 1000;
 const ENDPOINTS: u64 = 10;
-/// Pods that become ready, and pods that are removed, one after the other.
+/// The number of pods that become ready, and of pods that are removed, one at a time.
 const ROUNDS: usize = 20;
-/// Every node asks so often, each time over a new connection.
+/// The request interval on each node. Every request uses a new connection.
 const PACE: Duration = Duration::from_millis(5);
-/// How long is asked on after a pod was ready or gone.
+/// How long the load continues after a pod has become ready or was removed.
 const AFTER: Duration = Duration::from_secs(1);
 const READY_MAX: Duration = Duration::from_secs(60);
 const SERVICES_PATH: &str = "/api/v1/namespaces/default/services";
 const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows() -> Vec<Row> {
     let town = Town::start();
     let (mut ready, mut stale, mut asked) = (Vec::new(), 0, 0);
@@ -66,7 +66,7 @@ pub(crate) fn rows() -> Vec<Row> {
 struct Town {
     cluster: Cluster,
     address: String,
-    /// One on each node.
+    /// One client pod on each node.
     viewpoints: Vec<Viewpoint>,
 }
 
@@ -87,17 +87,17 @@ impl Town {
         }
     }
 
-    /// Where the first node's resolver answers: at the first address of its pods' range.
+    /// The address of the first node's DNS server: the first address of its pod range.
     fn resolver(&self) -> Ipv4Addr {
         let nodes = self.cluster.api().get("/api/v1/nodes");
         let first = items(&nodes).next().expect("there are nodes");
         let range = text(&first["spec"]["podCIDR"]);
         let base = range.split('/').next().and_then(|base| base.parse().ok());
-        let base: Ipv4Addr = base.expect("a range of addresses");
+        let base: Ipv4Addr = base.expect("a valid pod CIDR");
         Ipv4Addr::from_bits(base.to_bits() + 1)
     }
 
-    /// Asks from every node at once.
+    /// Starts a load on the Service from every node.
     fn ask(&self) -> Vec<Steady> {
         let stream = Stream {
             name: "node".to_owned(),
@@ -113,7 +113,7 @@ impl Town {
         self.viewpoints.iter().map(ask).collect()
     }
 
-    /// The only endpoint becomes ready: how long until the last node reaches it, in ms.
+    /// Creates the Service's only endpoint. Returns the time from its readiness until the last node reaches it, in ms.
     fn becomes_ready(&self, round: usize) -> f64 {
         let api = self.cluster.api();
         let asking = self.ask();
@@ -133,7 +133,7 @@ impl Town {
         count(reached)
     }
 
-    /// One of two endpoints is removed while every node asks.
+    /// Removes one of two endpoints while every node sends requests.
     fn is_removed(&self, round: usize) -> Vec<Account> {
         let api = self.cluster.api();
         let (stays, goes) = ("stays".to_owned(), format!("goes-{round}"));
@@ -159,7 +159,7 @@ fn stop(asking: Vec<Steady>) -> Vec<Account> {
     accounts.collect()
 }
 
-/// The services that are there besides, with endpoints that nobody asks.
+/// Creates the background Services, whose endpoints receive no traffic.
 fn others(cluster: &Cluster) {
     let identity = [skiff_tests::api::Identity::of(&cluster.kubeconfig())];
     let service = |number: u64| {
@@ -181,7 +181,7 @@ fn others(cluster: &Cluster) {
     load::drive(&identity, 16, Until::Sent(SERVICES), 201, slice);
 }
 
-/// A web server that is gone as soon as it is asked to end.
+/// A web server pod that exits immediately on SIGTERM.
 fn target(name: &str) -> Value {
     let script = "mkdir -p /www; echo yes > /www/index.html; httpd -f -p 8080 -h /www & \
                   trap 'exit 0' TERM; wait";

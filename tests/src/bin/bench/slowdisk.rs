@@ -1,5 +1,5 @@
-//! What must hold when something is slow for long: no election because disks are slow, and no
-//! memory that grows because a follower is away.
+//! Long-running checks: slow disks must not cause elections, and a follower that is down must not make the leader's
+//! memory grow without limit.
 
 use std::time::{Duration, Instant};
 
@@ -18,28 +18,28 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const MINUTE: Duration = Duration::from_secs(60);
 /// How long each fdatasync takes.
 const DELAY: Duration = Duration::from_millis(200);
-/// Few writers: a disk that is slow, not one that is swamped.
+/// The number of writers on slow disks. It is small, so that the disks are slow but not overloaded.
 const LIGHT: usize = 2;
-/// Objects that they write: enough that no two write the same one at once.
+/// The number of objects for those writers, enough that no two write the same object at once.
 const FEW: u64 = 32;
-/// Writers while a follower is away.
+/// The number of writers while a follower is down.
 const STEADY: usize = 8;
-/// The same objects are written again and again, so that what grows is not the state.
+/// The number of objects that are overwritten repeatedly, so that the state itself does not grow.
 const OBJECTS: u64 = 1000;
 const VALUE_BYTES: usize = 1000;
-/// Writes that fill the watch history, which is bounded by 64 MB, and every buffer.
+/// Enough writes to fill the watch history (limited to 64 MB) and all buffers.
 const WARM_UP: Until = Until::Sent(100_000);
-/// What a follower's absence may cost the leader.
+/// The goal for the leader's memory growth while a follower is down.
 const GROWTH_MOST_MB: f64 = 64.0;
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(minutes: u32) -> Vec<Row> {
     let mut rows = slow_disks(minutes);
     rows.extend(follower_away(minutes));
     rows
 }
 
-/// Light writes on three servers whose disks are slow.
+/// Measures a light write load on three servers with slow disks.
 fn slow_disks(minutes: u32) -> Vec<Row> {
     let disk = SlowDisk::new(DELAY);
     let cluster = Cluster::servers_on_slow_disk(disk, SERVERS);
@@ -74,7 +74,7 @@ fn slow_disks(minutes: u32) -> Vec<Row> {
     ]
 }
 
-/// The leader's memory while one follower is down and writes go on.
+/// Measures the leader's memory under continuous writes while one follower is down.
 fn follower_away(minutes: u32) -> Vec<Row> {
     let mut cluster = Cluster::servers(SERVERS);
     let leader = cluster.leader();
@@ -89,7 +89,7 @@ fn follower_away(minutes: u32) -> Vec<Row> {
     let (mut memory, mut rates) = (Vec::new(), Vec::new());
     for minute in 0..minutes {
         let round = load::drive(&asked, STEADY, Until::Elapsed(MINUTE), 200, move |at| {
-            // Never the value that it has: that would be no write.
+            // Always use a new value, because an update that changes nothing is not written.
             update(at % OBJECTS, at + (u64::from(minute) + 1) * 1_000_000_000)
         });
         rates.push(round.rate);

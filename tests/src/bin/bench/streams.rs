@@ -1,4 +1,5 @@
-//! `kubectl cp` and the echo of a key through `kubectl exec`, each beside the same with `docker`.
+//! Benchmarks `kubectl cp` throughput and keystroke echo latency through `kubectl exec`, each compared with the
+//! equivalent `docker` command.
 
 use std::io::{Read as _, Write as _};
 use std::process::{Command, Stdio};
@@ -14,12 +15,12 @@ use skiff_tests::wait;
 use crate::machine::resident_mb;
 use crate::report::Row;
 
-/// Keys whose echo is timed.
+/// The number of keystrokes whose echo is timed.
 const KEYS: usize = 2000;
-/// The pause between two keys, and between two looks at the memory.
+/// The pause between keystrokes, and between memory samples.
 const PACE: Duration = Duration::from_millis(5);
 
-/// All figures of this benchmark.
+/// Runs the benchmark and returns its result rows.
 pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
     let mut cluster = Cluster::with_agents(1);
     cluster.engine.busybox_image(BUSYBOX);
@@ -65,7 +66,7 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
         ("from the pod", ["$K cp host:a a", "docker cp $ID:/b b"]),
     ] {
         let [ours, dockers] = lines.map(|line| {
-            // The disk's work for one copy must not slow the next one.
+            // Flush the previous copy to disk first, so that it does not slow down this one.
             run(&mut shell("sync")).ok();
             f64::from(megabytes) / seconds(shell(line), pids, &mut peaks)
         });
@@ -88,7 +89,7 @@ pub(crate) fn rows(megabytes: u32) -> Vec<Row> {
     rows
 }
 
-/// Times a command, and raises the peaks of the processes' memory meanwhile.
+/// Times a command, and meanwhile records the peak memory of the given processes in `peaks`.
 fn seconds(mut command: Command, pids: [Pid; 2], peaks: &mut [f64; 2]) -> f64 {
     let began = Instant::now();
     let copy = std::thread::spawn(move || run(&mut command).ok());
@@ -114,9 +115,9 @@ fn echo_p99_ms(mut command: Command) -> f64 {
         output.read_exact(&mut [0]).expect("read its echo");
         began.elapsed()
     });
-    // The first key waits for the session.
+    // Discard the first keystroke, which includes session setup.
     let mut times = Vec::from_iter(echoes).split_off(1);
-    child.wait().expect("the client ends");
+    child.wait().expect("the client exits");
     times.sort();
     times[KEYS * 99 / 100].as_secs_f64() * 1000.0
 }

@@ -1,6 +1,6 @@
-//! Where it happens: three hosts, each with an Engine, an agent and a pod without an owner, and a service behind an
-//! Ingress. The server is on the first host. Who asks its gateway runs on the machine itself, who asks the service's
-//! address in the first host's pod.
+//! The testbed for the rollout and outage benchmarks: three hosts, each with Docker, an agent and a standalone pod, and
+//! a Service behind an Ingress. The server runs on the first host. Gateway clients run on the real machine, and cluster
+//! IP clients in the first host's pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -20,19 +20,19 @@ use skiff_tests::world::{Pod, World};
 use skiff_tests::{netns, wait};
 
 const NODES: usize = 3;
-/// The node that is lost; neither the server nor those who ask are on it.
+/// The node that fails. It runs neither the server nor any client.
 const LOST: usize = NODES - 1;
 const GATEWAY: &str = "--gateway=0.0.0.0:8090";
 const GATEWAY_PORT: u16 = 8090;
 const PATH: &str = "/users";
-/// Clients of each kind.
+/// The number of clients per load stream.
 const CLIENTS: usize = 2;
 const WHOLE_MAX: Duration = Duration::from_secs(120);
-/// A replica that takes longer is asked again.
+/// The timeout for a request to a replica, after which it is retried.
 const ANSWER_MAX: Duration = Duration::from_millis(100);
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/default/deployments/web";
 
-/// The town.
+/// The running testbed.
 pub(crate) struct Town {
     world: World,
     replicas: usize,
@@ -41,14 +41,14 @@ pub(crate) struct Town {
     inside: Pod,
 }
 
-/// A load on both.
+/// A running load on both the gateway and the cluster IP.
 pub(crate) struct Load {
     outside: Steady,
     inside: Steady,
 }
 
 impl Load {
-    /// Ends it.
+    /// Stops the load and returns the results per stream.
     pub(crate) fn stop(self) -> BTreeMap<String, Account> {
         let mut accounts = self.outside.stop();
         accounts.extend(self.inside.stop());
@@ -57,7 +57,7 @@ impl Load {
 }
 
 impl Town {
-    /// Builds it with so many replicas, and waits until every way to the service works.
+    /// Builds the testbed with this many replicas, and waits until the Service is reachable on every path.
     pub(crate) fn start(replicas: usize) -> Self {
         let world = World::new(Hosts::new(NODES), NODES, &[GATEWAY]);
         let image = world.cluster.file("shop.tar", "");
@@ -88,7 +88,7 @@ impl Town {
         town
     }
 
-    /// Starts the load: eight clients, each of which asks once per `pace`.
+    /// Starts the load: eight clients, each of which sends one request per `pace`.
     pub(crate) fn load(&self, pace: Duration) -> Load {
         let streams = |what: &str, address: &String| {
             [("kept", true), ("new", false)].map(|(how, keep)| Stream {
@@ -108,9 +108,9 @@ impl Town {
         }
     }
 
-    /// Until a second of load passes without a failure.
+    /// Waits until one second of load passes without a failure.
     fn wait_until_reached(&self) {
-        wait::until("every way leads to the service", WHOLE_MAX, || {
+        wait::until("the service is reachable on every path", WHOLE_MAX, || {
             let load = self.load(Duration::from_millis(10));
             wait::pause(Duration::from_secs(1));
             let accounts = load.stop();
@@ -126,7 +126,7 @@ impl Town {
         });
     }
 
-    /// A rolling update, start to end.
+    /// Triggers a rolling update and waits for it to complete.
     pub(crate) fn roll_out(&self, number: usize) {
         let annotations = json!({"bench.skiff.io/update": number.to_string()});
         self.patch(&json!({"template": {"metadata": {"annotations": annotations}}}));
@@ -139,7 +139,7 @@ impl Town {
         assert_eq!(answer.status, 200, "{}", answer.text());
     }
 
-    /// Waits until all replicas are of the newest template, ready, and the only ones.
+    /// Waits until all replicas are updated and ready, and no old pods remain.
     pub(crate) fn wait_until_whole(&self) {
         let api = self.world.cluster.api();
         wait::until("all replicas are new and ready", WHOLE_MAX, || {
@@ -165,8 +165,8 @@ impl Town {
         self.world.cluster.pods("default", "app=web")
     }
 
-    /// Kills the process of one ready pod, as a crash would: of the one that crashed least, since each
-    /// crash of the same pod makes it wait longer before it is started again.
+    /// Simulates a crash by killing one ready pod's container. Picks the pod with the fewest restarts, because repeated
+    /// crashes increase its back-off.
     pub(crate) fn kill_a_pod(&self) {
         let pods = self.pods();
         let ready = pods.iter().filter(|pod| condition(pod, "Ready") == "True");
@@ -178,21 +178,20 @@ impl Town {
         self.world.engine(node_of(pod)).kill(&[id]);
     }
 
-    /// The power of the last node is cut: its agent says nothing, not even that it ends, and nothing reaches its pods.
-    /// They are ended only with its return: a dead host takes no processor from the others.
+    /// Simulates a power cut on the last node: its link goes down and its agent is killed without a shutdown notice.
+    /// Its containers are killed only when it returns, so that this takes no CPU time from the other hosts now.
     pub(crate) fn lose_a_node(&mut self) {
         self.world.hosts().plug(LOST, "down");
         self.world.cluster.agent(&format!("n{LOST}")).kill();
     }
 
-    /// How many replicas the loss of a node takes away.
+    /// The number of replicas on the node that will fail.
     pub(crate) fn replicas_at_stake(&self) -> usize {
         let pods = self.pods();
         pods.iter().filter(|pod| node_of(pod) == LOST).count()
     }
 
-    /// Waits until as many replicas as are wanted are ready on the nodes that are left, and each has answered through the
-    /// service's address.
+    /// Waits until all replicas are ready on the remaining nodes, and each has responded through the cluster IP.
     pub(crate) fn wait_until_served_elsewhere(&self) {
         let namespace = self.inside.namespace();
         let mut unheard = wait::until("all replicas are ready elsewhere", WHOLE_MAX, || {
@@ -203,23 +202,23 @@ impl Town {
             let count = names.len();
             (count >= self.replicas)
                 .then_some(names)
-                .ok_or(format!("{count} of them"))
+                .ok_or(format!("only {count} are ready"))
         });
         let service = &self.service;
         netns::inside(&namespace, || {
-            wait::closely("each replica has answered", WHOLE_MAX, || {
+            wait::closely("each replica has responded", WHOLE_MAX, || {
                 for _ in 0..self.replicas {
                     unheard.remove(&replica_behind(service).map_err(|why| why.to_string())?);
                 }
                 unheard
                     .is_empty()
                     .then_some(())
-                    .ok_or(format!("not {unheard:?}"))
+                    .ok_or(format!("no response from {unheard:?}"))
             });
         });
     }
 
-    /// The lost node is started again, and gets its share of new replicas.
+    /// Restarts the failed node and recreates the replicas, so that it gets its share again.
     pub(crate) fn restore_the_node(&mut self) {
         let engine = self.world.engine(LOST);
         engine.kill(&engine.containers(&[], false));
@@ -233,14 +232,14 @@ impl Town {
     }
 }
 
-/// The number of a placed pod's node.
+/// The number of the node to which a pod is bound.
 fn node_of(pod: &Value) -> usize {
     let name = text(&pod["spec"]["nodeName"]);
     let number = name.trim_start_matches('n').parse();
     number.expect("the number of a node")
 }
 
-/// The name of the replica that answers a new connection.
+/// The name of the replica that serves a new connection to `address`.
 fn replica_behind(address: &str) -> Result<String, Box<dyn Error>> {
     let mut stream = TcpStream::connect_timeout(&address.parse()?, ANSWER_MAX)?;
     stream.set_read_timeout(Some(ANSWER_MAX))?;
@@ -282,7 +281,7 @@ fn ingress() -> Value {
         {"http": {"paths": [{"path": "/", "pathType": "Prefix", "backend": backend}]}}]}})
 }
 
-/// What failed, for people who read the log of a run.
+/// Logs the first few failed requests to stderr.
 pub(crate) fn tell(name: &str, account: &Account) {
     for failure in account.failures.iter().take(5) {
         eprintln!(
@@ -292,7 +291,7 @@ pub(crate) fn tell(name: &str, account: &Account) {
     }
 }
 
-/// A count as a figure.
+/// Converts a count to `f64` for a result row.
 pub(crate) fn count(number: u64) -> f64 {
     u32::try_from(number).map_or(f64::NAN, f64::from)
 }

@@ -1,4 +1,4 @@
-//! A process in the network of a pod, from where requests are sent as pods send them.
+//! Runs programs in a pod's network namespace, so that their requests take the same path as a pod's.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,17 +9,17 @@ use skiff_tests::cluster::{Cluster, condition, summary, text};
 use skiff_tests::given;
 use skiff_tests::wait;
 
-/// Where pods are.
+/// The API path of the pods in namespace `default`.
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
 const READY_MAX: Duration = Duration::from_secs(60);
 
-/// A pod on a node that does nothing. Programs of this machine run in its network.
+/// An idle pod on a node, in whose network namespace local programs can run.
 pub(crate) struct Viewpoint {
     pid: String,
 }
 
 impl Viewpoint {
-    /// Makes it on the cluster's node of that number.
+    /// Creates the pod on node `number` and waits until it is ready.
     pub(crate) fn on(cluster: &Cluster, number: usize) -> Self {
         let mut pod = given::pod(&format!("view-{number}"), given::FOREVER);
         pod["spec"]["nodeName"] = format!("{}-{number}", cluster.prefix).into();
@@ -33,7 +33,7 @@ impl Viewpoint {
         }
     }
 
-    /// The command that runs a program there.
+    /// A command that runs `program` in the pod's network namespace.
     pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         let network = format!("--net=/proc/{}/ns/net", self.pid);
@@ -42,7 +42,7 @@ impl Viewpoint {
     }
 }
 
-/// Returns when it was seen to be, in milliseconds of the calendar.
+/// Waits until a pod is ready, and returns the Unix time of that observation in milliseconds.
 pub(crate) fn wait_until_ready(api: &Api, name: &str) -> u64 {
     wait::closely(&format!("{name} is ready"), READY_MAX, || {
         let pod = api.get(&format!("{PODS}/{name}"));

@@ -86,7 +86,7 @@ fn ingresses_have_rules() {
             (
                 &at("/backend"),
                 json!({"resource": {"kind": "Bucket", "name": "b"}}),
-                "spec.rules[0].http.paths[0].backend.resource: Forbidden: resource backends are not supported by this version of Skiff; name a service",
+                "spec.rules[0].http.paths[0].backend.resource: Forbidden: resource backends are not supported by this version of Skiff; use a service backend",
             ),
             (
                 "/spec/tls",

@@ -356,13 +356,13 @@ fn what_nothing_acts_on_is_said() {
     let balanced = json!({"spec": {"type": "LoadBalancer", "loadBalancerClass": "a/b",
         "trafficDistribution": "PreferClose"}});
     let expected = [
-        "spec.type: there is no load balancer here, the service is reached at the ports of the nodes",
+        "spec.type: Skiff provides no load balancer; the service is reachable at its node ports",
         "spec.loadBalancerClass: kept, but this version of Skiff does not act on it",
         "spec.trafficDistribution: kept, but this version of Skiff does not act on it",
     ];
     assert_eq!(warnings(Kind::Service, &balanced), expected);
     let alone = json!({"spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false}});
-    let expected = "spec.allocateLoadBalancerNodePorts: there is no load balancer here, without node ports nobody outside reaches the service";
+    let expected = "spec.allocateLoadBalancerNodePorts: Skiff provides no load balancer, so without node ports the service is unreachable from outside the cluster";
     assert_eq!(warnings(Kind::Service, &alone), [expected]);
     let plain = stored(Kind::Service, service()).to_value();
     assert!(warnings(Kind::Service, &plain).is_empty());

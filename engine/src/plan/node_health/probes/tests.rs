@@ -179,7 +179,7 @@ fn witnesses_get_pods_replaced_but_not_stopped_and_shorten_no_lease() {
     assert_eq!(after(&mut world, 3), (false, false));
     probe(&mut world, FAILURE_THRESHOLD, POWER_OFF);
     assert_eq!(after(&mut world, 4), (true, false));
-    assert!(world.said("NodeNotReady")[0].contains("no longer answer"));
+    assert!(world.said("NodeNotReady")[0].contains("no longer respond"));
     assert_eq!(after(&mut world, 200), (true, false));
     let node = world.state.get(&n1()).unwrap().node().unwrap();
     assert_eq!(node.back_within, Some(Duration::from_secs(300)));

@@ -1,5 +1,4 @@
-//! A process in a container and all that it has started, as `/proc` shows them: found together, and
-//! ended together.
+//! Finds a process in a container and its descendants through `/proc`, and signals them together.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,13 +8,12 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use crate::machine::process::{Stat, all};
 
-/// How often it is looked for more. Whoever was found is stopped and starts nothing any more, so that
-/// the second time mostly finds nobody.
+/// Maximum scans of `/proc`. Each process found is stopped so that it cannot fork, so the second scan usually finds
+/// nothing new.
 const ROUNDS: usize = 16;
 
-/// Kills a process of a container with its family, and says how many there were: none if the process
-/// is not that container's. Numbers of processes come again, and those of an Engine in another
-/// namespace are not ours.
+/// Kills the process `root` and its descendants, and returns how many were killed. Processes outside `container` are
+/// never killed: PIDs are reused, and Docker may be in another PID namespace.
 pub(super) fn end(root: u32, container: &str) -> usize {
     let mut family: BTreeMap<u32, OwnedFd> = BTreeMap::new();
     for _ in 0..ROUNDS {
@@ -39,7 +37,7 @@ pub(super) fn end(root: u32, container: &str) -> usize {
     family.len()
 }
 
-/// Sends SIGHUP to the session that a command leads, as the end of its terminal would.
+/// Sends SIGHUP to the session that a command leads, as closing its terminal would.
 pub(in crate::runtime::docker) fn hang_up(root: u32, container: &str) {
     for pid in all() {
         if belongs(pid, root, &BTreeMap::new())
@@ -50,8 +48,8 @@ pub(in crate::runtime::docker) fn hang_up(root: u32, container: &str) {
     }
 }
 
-/// The Engine begins a session with each command: who is in it belongs to the command, and so does
-/// the child of somebody who does.
+/// Whether `pid` belongs to the command. Docker starts a new session for each command, so its members belong to it, as
+/// do the children of any process in `family`.
 fn belongs(pid: u32, root: u32, family: &BTreeMap<u32, OwnedFd>) -> bool {
     let Some(stat) = Stat::of(pid) else {
         return false;
@@ -59,7 +57,7 @@ fn belongs(pid: u32, root: u32, family: &BTreeMap<u32, OwnedFd>) -> bool {
     pid == root || stat.session == root || family.contains_key(&stat.parent)
 }
 
-/// Holds on to a process, if it is one of the container's.
+/// Opens a pidfd for the process, if it is in the container's cgroup.
 fn open(pid: u32, container: &str) -> Option<OwnedFd> {
     let process = Pid::from_raw(i32::try_from(pid).ok()?)?;
     let process = pidfd_open(process, PidfdFlags::empty()).ok()?;
@@ -69,7 +67,7 @@ fn open(pid: u32, container: &str) -> Option<OwnedFd> {
 
 fn signal(process: &OwnedFd, signal: Signal) {
     if let Err(error) = pidfd_send_signal(process, signal) {
-        tracing::debug!(%error, "a process of a command has ended by itself");
+        tracing::debug!(%error, "cannot signal a process of the command; it has probably exited");
     }
 }
 

@@ -1,4 +1,4 @@
-//! The Engine's words on a container, with all their oddities, in ours. Pure.
+//! Converts Docker's container data to the runtime's types, handling its quirks. Pure.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,14 +12,13 @@ use skiff_api::Millis;
 use super::Phase;
 use crate::runtime::{ContainerState, Resources};
 
-/// The exit codes that the Engine gives to a container that it could not start because of what the
-/// container is to run: there is no such program, or it cannot be executed. Whatever else keeps a
-/// container from starting may be over the next time.
+/// The exit codes that Docker sets if a container's command is not executable (126) or not found (127). These start
+/// failures are permanent; all others may be transient.
 const CANNOT_RUN: [i64; 2] = [126, 127];
 
-/// The state of a container that was created at a time.
+/// Converts Docker's state of a container. `created_at` is the fallback for a missing finish time.
 pub(super) fn state(state: EngineState, created_at: Millis) -> ContainerState {
-    // The Engine writes the year 1 for "never".
+    // Docker reports unset times as the year 1.
     let at = |text: &Option<String>| {
         text.as_deref()
             .and_then(Millis::parse)
@@ -36,7 +35,7 @@ pub(super) fn state(state: EngineState, created_at: Millis) -> ContainerState {
         return ContainerState::Created;
     }
     let finished_at = at(&state.finished_at).unwrap_or(created_at);
-    // Of a container that ends at once it may notice the end a few milliseconds before the start.
+    // For a container that exits immediately, Docker may record the finish a few milliseconds before the start.
     let started_at = started_at.map_or(finished_at, |at| at.min(finished_at));
     ContainerState::Exited {
         code,
@@ -62,7 +61,7 @@ pub(super) fn network_mode(summary: &ContainerSummary) -> Option<&str> {
     summary.host_config.as_ref()?.network_mode.as_deref()
 }
 
-/// The bounds of a container that can be changed. The Engine writes zero for none.
+/// The resizable limits of a container. Docker uses zero for no limit.
 pub(super) fn resources(host: Option<&HostConfig>) -> Resources {
     let amount = |read: fn(&HostConfig) -> Option<i64>| {
         let amount = u64::try_from(read(host?)?).ok()?;
@@ -76,7 +75,7 @@ pub(super) fn resources(host: Option<&HostConfig>) -> Resources {
     }
 }
 
-/// The address that a container has on one of its networks.
+/// A container's IP address on any of its networks.
 pub(super) fn ip(networks: Option<&HashMap<String, EndpointSettings>>) -> Option<IpAddr> {
     let mut networks = networks?.values();
     networks.find_map(|network| network.ip_address.as_ref()?.parse().ok())

@@ -1,21 +1,21 @@
-//! Containers whose start is under way: until it is over, the Engine answers no question about them.
+//! Tracks the containers that are being started. Docker blocks inspections of a container until its start completes.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The ids of these containers.
+/// The IDs of the containers that are being started.
 #[derive(Debug, Default)]
-// A std mutex: held for a line of memory, never across an await.
+// A std mutex: held only for one set operation, never across an await.
 pub(in super::super) struct Starting(Mutex<HashSet<Arc<str>>>);
 
-/// One start that is under way; it is over as soon as this is dropped.
+/// Guard that marks a container as starting until dropped.
 pub(in super::super) struct Start<'a> {
     all: &'a Starting,
     id: Arc<str>,
 }
 
 impl Starting {
-    /// A start begins.
+    /// Marks a container as starting.
     pub(in super::super) fn begin(&self, id: &Arc<str>) -> Start<'_> {
         let id = Arc::clone(id);
         self.lock().insert(Arc::clone(&id));

@@ -1,5 +1,5 @@
-//! Containers that the Engine lists but cannot describe: their files are lost, or it has locked
-//! them up. They must not hide all the others, so something is said in place of what is not known.
+//! Handles containers that Docker lists but cannot inspect, because their files are lost or Docker has deadlocked on
+//! them. They get a fallback state, so that they do not make the whole list fail.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,25 +11,25 @@ use super::{Listed, Phase};
 use crate::chain::Chain;
 use crate::runtime::{ContainerState, RuntimeError};
 
-/// So long the Engine is not asked again about such a container: each time may cost a time-out.
+/// Delay before inspecting such a container again. Each attempt may take a full timeout.
 pub(super) const PAUSE: Duration = Duration::from_secs(15);
 
-/// Tries before an end that cannot be read counts as one: it may end a pod for good, and the first
-/// try may have met a busy Engine.
+/// Failed inspections before an exited container is reported as exited. That report can end a pod permanently, and the
+/// first failure may only mean that Docker was busy.
 const TRIES: u32 = 2;
 
-/// The exit code of a container that ended in an unknown way.
+/// The exit code reported if the real one is unknown.
 const UNKNOWN: i64 = 255;
 
-/// The containers of the list that could not be read, by id.
+/// The listed containers whose inspection failed, by ID.
 #[derive(Debug, Default)]
-// A std mutex: held for a few lines of memory, never across an await.
+// A std mutex: held only for a few map operations, never across an await.
 pub(super) struct Unread(Mutex<HashMap<Arc<str>, Failure>>);
 
-/// What came of asking about one.
+/// The failed inspections of one container.
 #[derive(Debug)]
 struct Failure {
-    /// What it was listed as; in another phase it is another question.
+    /// The phase in which the container was listed. The record does not apply once the phase changes.
     phase: Phase,
     tries: u32,
     asked: Instant,
@@ -37,14 +37,14 @@ struct Failure {
 }
 
 impl Unread {
-    /// Whether the Engine may be asked about a container.
+    /// Whether the container may be inspected now.
     pub(super) fn is_due(&self, listed: &Listed) -> bool {
         let all = self.lock();
         let failure = all.get(&listed.id).filter(|one| one.phase == listed.phase);
         failure.is_none_or(|failure| failure.asked.elapsed() >= PAUSE)
     }
 
-    /// It was asked in vain.
+    /// Records a failed inspection. Logs the first failure in each phase.
     pub(super) fn note(&self, listed: &Listed, error: &RuntimeError) {
         let words: Arc<str> = Chain(error).to_string().into();
         let mut all = self.lock();
@@ -53,7 +53,7 @@ impl Unread {
             let container = &listed.container;
             tracing::warn!(
                 pod = %container.pod, container = %container.name, id = %listed.id, error = %words,
-                "a container cannot be inspected"
+                "cannot inspect container"
             );
         }
         let failure = Failure {
@@ -65,7 +65,7 @@ impl Unread {
         all.insert(Arc::clone(&listed.id), failure);
     }
 
-    /// The state to show of a container that could not be read, given the one it was in before.
+    /// The fallback state of a container that cannot be inspected. `before` is its last known state.
     pub(super) fn stand_in(
         &self,
         listed: &Listed,
@@ -79,7 +79,7 @@ impl Unread {
             (Phase::Exited, Some(failure)) if failure.tries >= TRIES => ContainerState::Exited {
                 code: UNKNOWN,
                 oom_killed: false,
-                // The same at each look, and of each agent.
+                // Use the creation time, which is stable across passes and agent restarts.
                 started_at: created_at,
                 finished_at: created_at,
                 error: Arc::clone(&failure.words),
@@ -92,7 +92,7 @@ impl Unread {
         }
     }
 
-    /// Drops those that are no longer listed.
+    /// Drops the records of containers that are no longer listed.
     pub(super) fn retain(&self, listed: &HashSet<Arc<str>>) {
         self.lock().retain(|id, _| listed.contains(id));
     }

@@ -1,5 +1,5 @@
-//! The files of a log: `log`, before it `log.1`, before that `log.2`. The Engine writes to the first one
-//! only, and renames them all when that is full.
+//! Reads rotated log files, from newest to oldest named `log`, `log.1`, `log.2`. Docker writes only to `log`, and
+//! renames all files when it is full.
 
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
@@ -13,21 +13,22 @@ use tokio::time::Instant;
 use super::PACE;
 use super::lines::Begins;
 
-/// So many files are held for a slow client, in case the Engine removes them meanwhile: 160 MB.
+/// Maximum files kept open for a slow client, so that it can read them after Docker deletes them. They pin up to 160
+/// MB.
 const HELD_MAX: usize = 16;
 
-/// What is read at once, in bytes.
+/// Bytes per read.
 const BLOCK: usize = 64 * 1024;
 
-/// A record that is longer is none, in bytes: the Engine's have 16 KiB of text, escaped.
+/// Longer records are discarded as corrupt. A real record has at most 16 KiB of text before JSON escaping.
 const RECORD_MAX: usize = 1024 * 1024;
 
-/// The files that are still to be read, the oldest first.
+/// The log files that remain to be read, oldest first.
 #[derive(Debug)]
 pub(super) struct Files {
     path: PathBuf,
     open: VecDeque<LogFile>,
-    /// Whether newer files are wanted as well.
+    /// Whether to also open files that are created later.
     follow: bool,
     looked: Instant,
 }
@@ -35,14 +36,14 @@ pub(super) struct Files {
 #[derive(Debug)]
 struct LogFile {
     file: File,
-    /// Device and inode: the name changes.
+    /// Device and inode. They identify the file across renames.
     id: (u64, u64),
-    /// A record whose end is still to be read.
+    /// The start of an incomplete record.
     rest: Vec<u8>,
 }
 
 impl Files {
-    /// Opens all that there are.
+    /// Opens all existing files of the log.
     pub(super) async fn open(path: PathBuf, follow: bool) -> io::Result<Self> {
         let mut files = Self {
             path,
@@ -57,7 +58,7 @@ impl Files {
         Ok(files)
     }
 
-    /// Opens what is newer by now, before the Engine removes it.
+    /// When following, opens the files created since the last check, before Docker deletes them.
     pub(super) async fn look(&mut self) -> io::Result<()> {
         self.looked = Instant::now();
         if self.follow {
@@ -66,8 +67,8 @@ impl Files {
         Ok(())
     }
 
-    /// Finds files that are newer than the last one, the newest first: whatever is renamed meanwhile comes up
-    /// twice rather than never.
+    /// Opens the files that are newer than the last open one. Scans from newest to oldest, so that a concurrent
+    /// rotation makes a file appear twice instead of being skipped.
     async fn find(&mut self) -> io::Result<()> {
         let last = self.open.back().map(|file| file.id);
         let mut newer: Vec<LogFile> = Vec::new();
@@ -78,7 +79,7 @@ impl Files {
             }
             let file = match File::open(path).await {
                 Ok(file) => file,
-                // Between two names the newest file has none.
+                // During a rotation, `log` briefly does not exist.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && number == 0 => continue,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => break,
                 Err(error) => return Err(error),
@@ -98,7 +99,7 @@ impl Files {
         Ok(())
     }
 
-    /// The next whole records; none if there are no more yet.
+    /// The next complete records, or `None` if there are no more yet.
     pub(super) async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
         if self.looked.elapsed() >= PACE {
             self.look().await?;
@@ -107,7 +108,7 @@ impl Files {
             if let Some(records) = first.next().await? {
                 return Ok(Some(records));
             }
-            // Nothing is written to a file once there is a newer one.
+            // Keep the newest file open. An older one is complete and can be dropped.
             if self.open.len() == 1 {
                 break;
             }
@@ -116,10 +117,10 @@ impl Files {
         Ok(None)
     }
 
-    /// Leaves out all but the last so many lines.
+    /// Skips ahead to the last `count` lines.
     pub(super) async fn skip_to_last(&mut self, count: u64) -> io::Result<()> {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
-        // Where lines begin: the file's number, the byte.
+        // The starts of the last lines, as file index and byte offset.
         let mut begins = VecDeque::new();
         let mut lines = Begins::default();
         let mut end = (0, 0);
@@ -153,7 +154,7 @@ impl LogFile {
         loop {
             self.rest.reserve(BLOCK);
             if self.file.read_buf(&mut self.rest).await? == 0 {
-                // There may be many clients who wait for more.
+                // Free the buffer while idle: many clients may be following logs.
                 self.rest.shrink_to_fit();
                 return Ok(None);
             }

@@ -1,5 +1,5 @@
-//! Lines out of the Engine's records. A record has at most 16 KiB of text; a line that is longer has
-//! several. Pure.
+//! Reassembles log lines from Docker's records. A record holds at most 16 KiB of text, so a longer line spans several.
+//! Pure.
 
 use std::borrow::Cow;
 
@@ -9,10 +9,10 @@ use skiff_api::Millis;
 
 use crate::runtime::{LogChunk, LogStream};
 
-/// Longer lines are passed on in parts, in bytes: somebody may write for ever and end no line.
+/// Lines longer than this many bytes are emitted in parts, because a container may never write a newline.
 const LINE_MAX: usize = 256 * 1024;
 
-/// A line of a log file, as the Engine's driver `json-file` writes it.
+/// One record of Docker's `json-file` log driver.
 #[derive(Deserialize)]
 struct Record<'a> {
     #[serde(borrow, default)]
@@ -24,7 +24,7 @@ struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// None if a machine lost its power while this was written.
+    /// Parses a record. Returns `None` if it is corrupt, for example after a power loss.
     fn read(line: &'a [u8]) -> Option<Self> {
         serde_json::from_slice(line).ok()
     }
@@ -41,7 +41,7 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A thing for each of the two streams.
+/// One value each for stdout and stderr.
 #[derive(Debug, Default)]
 struct Both<T> {
     stdout: T,
@@ -57,15 +57,15 @@ impl<T> Both<T> {
     }
 }
 
-/// Tells where lines begin.
+/// Detects which records start a new line.
 #[derive(Debug, Default)]
 pub(super) struct Begins {
-    /// Whether a line is under way.
+    /// Whether each stream is in the middle of a line.
     open: Both<bool>,
 }
 
 impl Begins {
-    /// Whether a line begins with this record, the next one of the log.
+    /// Consumes the next record and returns whether it starts a line.
     pub(super) fn with(&mut self, record: &[u8]) -> bool {
         let Some(record) = Record::read(record) else {
             return false;
@@ -75,7 +75,7 @@ impl Begins {
     }
 }
 
-/// Makes lines out of records, whatever the two streams write in between.
+/// Assembles lines from records, even if stdout and stderr are interleaved.
 #[derive(Debug)]
 pub(super) struct Lines {
     timestamps: bool,
@@ -84,16 +84,16 @@ pub(super) struct Lines {
     ended: Vec<(LogStream, BytesMut)>,
 }
 
-/// A line whose end is still to come.
+/// An incomplete line.
 #[derive(Debug, Default)]
 struct Open {
     text: BytesMut,
-    /// Its beginning is known, and may have been passed on.
+    /// Whether the line has started. Its first part may already have been emitted.
     begun: bool,
 }
 
 impl Lines {
-    /// `timestamps` puts the time before each line, `since` leaves out what is older.
+    /// `timestamps` prefixes each line with its time. `since` skips older records.
     pub(super) fn new(timestamps: bool, since: Option<Millis>) -> Self {
         Self {
             timestamps,
@@ -103,7 +103,7 @@ impl Lines {
         }
     }
 
-    /// Takes the next record of the log.
+    /// Adds the next record of the log.
     pub(super) fn push(&mut self, record: &[u8]) {
         let Some(record) = Record::read(record) else {
             return;
@@ -130,12 +130,12 @@ impl Lines {
         }
     }
 
-    /// The lines that have ended since the last call.
+    /// Takes the lines completed since the last call.
     pub(super) fn ended(&mut self) -> impl Iterator<Item = LogChunk> + use<> {
         std::mem::take(&mut self.ended).into_iter().map(chunk)
     }
 
-    /// What was written behind the last line ends.
+    /// Takes the remaining text that has no final newline.
     pub(super) fn rest(&mut self) -> impl Iterator<Item = LogChunk> + use<> {
         let rest = [LogStream::Stdout, LogStream::Stderr]
             .map(|stream| (stream, self.open.of(stream).text.split()));
@@ -149,7 +149,7 @@ fn chunk((stream, text): (LogStream, BytesMut)) -> LogChunk {
     LogChunk { stream, bytes }
 }
 
-/// The time before a line: all have the same width, though the Engine leaves out zeros.
+/// Formats a timestamp prefix of fixed width, restoring the trailing zeros that Docker omits.
 fn stamp(time: &str) -> String {
     let time = time.trim_end_matches('Z');
     let (seconds, nanos) = time.split_once('.').unwrap_or((time, ""));

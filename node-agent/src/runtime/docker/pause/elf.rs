@@ -1,10 +1,10 @@
-//! The pause program, written by hand: it holds a pod's namespaces open and does nothing else.
+//! The pause program, as raw machine code. It only keeps a pod's namespaces alive.
 //!
-//! It blocks SIGTERM and SIGINT, ignores SIGCHLD (so that the kernel reaps orphans), and waits; a
-//! blocked signal ends it at once, so an engine that shuts down need not wait for it. There is no
-//! stack use, no heap and no library: two hundred bytes that the kernel maps read-only.
+//! It blocks SIGTERM and SIGINT, ignores SIGCHLD so that the kernel reaps orphans, and waits. It exits as soon as a
+//! blocked signal arrives, so it never delays a Docker shutdown. It uses no stack, heap or libraries, and is about 200
+//! bytes, mapped read-only.
 
-/// A processor that the pause program is written for.
+/// An architecture that the pause program supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Arch {
     /// `x86_64`.
@@ -14,7 +14,7 @@ pub(super) enum Arch {
 }
 
 impl Arch {
-    /// Reads the name that Go, and so the Engine, gives it.
+    /// Parses a Go architecture name, as Docker reports it.
     pub(super) fn from_go(name: &str) -> Option<Self> {
         match name {
             "amd64" => Some(Self::Amd64),
@@ -23,7 +23,7 @@ impl Arch {
         }
     }
 
-    /// Go's name for it.
+    /// The Go name of the architecture.
     pub(super) const fn as_go(self) -> &'static str {
         match self {
             Self::Amd64 => "amd64",
@@ -31,7 +31,7 @@ impl Arch {
         }
     }
 
-    /// The number that ELF knows it by, and the largest page size it runs with.
+    /// The ELF `e_machine` value and the largest page size of the architecture.
     const fn machine(self) -> (u16, u64) {
         match self {
             Self::Amd64 => (62, 0x1000),
@@ -50,10 +50,10 @@ impl Arch {
 /// Bytes of the ELF header and of the one program header; the code follows.
 const HEADERS: usize = 64 + 56;
 
-/// Where the file is mapped.
+/// The virtual address at which the file is mapped.
 const BASE: u64 = 0x40_0000;
 
-/// The machine code; it finds [`DATA`] right behind itself.
+/// The `x86_64` machine code. It expects [`DATA`] directly after itself.
 #[rustfmt::skip]
 const AMD64: &[u8] = &[
     0xb8, 0x0d, 0, 0, 0,                    // mov eax, 13           rt_sigaction(
@@ -79,7 +79,7 @@ const AMD64: &[u8] = &[
     0x90, 0x90, 0x90, 0x90, 0x90, 0x90,     // nop                   to a multiple of eight bytes
 ];
 
-/// The same for aarch64; the addresses are relative to each `adr`.
+/// The aarch64 machine code. Each address is relative to its `adr` instruction.
 #[rustfmt::skip]
 const ARM64: &[u8] = &[
     0x20, 0x02, 0x80, 0xd2,                 // mov x0, 17            rt_sigaction(SIGCHLD,

@@ -1,4 +1,4 @@
-//! What can be read off a simulated node without changing it.
+//! Read-only queries on a simulated node.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -23,7 +23,7 @@ impl World {
         self.sandboxes.get(id)?.ip
     }
 
-    /// Of all files, containers have only their logs.
+    /// A container's disk usage. Only its log counts, because it has no other files.
     pub(in crate::runtime::simulated) fn disk_use(&self, id: &ContainerId) -> i64 {
         let log = self.containers.get(id).and_then(|entry| entry.log.as_ref());
         log.map_or(0, |log| log.borrow().bytes())

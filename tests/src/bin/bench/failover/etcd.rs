@@ -1,4 +1,4 @@
-//! Three members of etcd under the fail-over benchmark, with the settings they are shipped with.
+//! A three-member etcd cluster with default settings, for the failover benchmark.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,37 +15,37 @@ use skiff_tests::wait;
 
 use super::group::{Endpoint, Group};
 
-/// Where Debian puts it.
+/// The path of the binary in Debian's package.
 const PROGRAM: &str = "/usr/bin/etcd";
 const COUNT: usize = 3;
-/// Until a member answers, or has caught up.
+/// The timeout for a member to respond or catch up.
 const UP_MAX: Duration = Duration::from_secs(60);
-/// From the first key to the one after the last, as this benchmark's clients name them.
+/// The half-open key range that covers all keys written by the benchmark's clients.
 const KEYS: [&str; 2] = ["w", "x"];
 
-/// One member of the group.
+/// One etcd member.
 struct Member {
-    /// Where clients ask.
+    /// The client address.
     address: String,
     args: Vec<String>,
     process: Process,
 }
 
-/// The group.
+/// The etcd cluster.
 pub(super) struct Members {
     members: Vec<Member>,
     runtime: tokio::runtime::Runtime,
-    // Dropped last: it holds everybody's data.
+    // Dropped last, because it holds the members' data directories.
     folder: tempfile::TempDir,
 }
 
 impl Members {
-    /// Starts a group and waits until it has a leader; nothing if etcd is not installed.
+    /// Starts the cluster and waits for a leader; `None` if etcd is not installed.
     pub(super) fn start() -> Option<Self> {
         if !Path::new(PROGRAM).is_file() {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let peers: Vec<String> = (0..COUNT).map(|_| free_address()).collect();
         let group: Vec<String> = peers
             .iter()
@@ -130,7 +130,7 @@ impl Group for Members {
     }
 
     fn leader(&self) -> usize {
-        wait::until("a member of etcd leads", UP_MAX, || {
+        wait::until("etcd has a leader", UP_MAX, || {
             let mut seen = Vec::new();
             for member in 0..COUNT {
                 match self.status(member) {
@@ -152,7 +152,7 @@ impl Group for Members {
         self.members[server].process = process;
         let leader = self.leader();
         let mut goal = None;
-        wait::until("the member of etcd has caught up", UP_MAX, || {
+        wait::until("the etcd member has caught up", UP_MAX, || {
             let own = number(&self.status(server)?, "raftAppliedIndex")?;
             let goal = match goal {
                 Some(goal) => goal,
@@ -175,7 +175,7 @@ impl Group for Members {
         pairs
             .map(|pair| {
                 let key = STANDARD.decode(text(&pair["key"])).expect("base64");
-                String::from_utf8(key).expect("a key of ours")
+                String::from_utf8(key).expect("the key is UTF-8")
             })
             .collect()
     }
@@ -186,7 +186,7 @@ fn leads(status: &Value) -> bool {
     own.is_string() && *own == status["leader"]
 }
 
-/// The gateway writes 64-bit numbers as text.
+/// Parses a 64-bit field, which etcd's JSON gateway encodes as a string.
 fn number(status: &Value, field: &str) -> Result<u64, String> {
     let text = status[field].as_str();
     text.and_then(|text| text.parse().ok())

@@ -1,4 +1,4 @@
-//! What the fail-over benchmark asks of a group of servers, whoever made them.
+//! The interface through which the failover benchmark drives a Skiff or etcd cluster.
 
 use std::collections::BTreeSet;
 
@@ -7,30 +7,30 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 use skiff_tests::api::{Answer, Call, Connection, Identity};
 
-/// Where Skiff's writes go.
+/// The API path that receives the writes to Skiff.
 pub(super) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
-/// The value of each write.
+/// The size of each written value.
 const VALUE_BYTES: usize = 100;
 
-/// Three servers, one of which leads.
+/// A cluster of three servers with one leader.
 pub(super) trait Group {
-    /// Where clients can write; a server's number is its place.
+    /// The client endpoints, indexed by server number.
     fn endpoints(&self) -> Vec<Endpoint>;
 
-    /// The server that leads; waits for one.
+    /// Waits for a leader and returns its server number.
     fn leader(&self) -> usize;
 
-    /// Ends a server by SIGKILL and waits until it is gone.
+    /// Kills a server with SIGKILL and waits for it to exit.
     fn kill(&mut self, server: usize);
 
-    /// Starts a server again and waits until it has what was committed by then.
+    /// Restarts a server and waits until it has caught up with the committed writes.
     fn bring_back(&mut self, server: usize);
 
-    /// The names of all writes that a server has, as of now.
+    /// The names of all writes that a server currently stores.
     fn stored(&self, server: usize) -> BTreeSet<String>;
 }
 
-/// One server as its clients see it.
+/// The client endpoint of one server.
 #[derive(Clone)]
 pub(super) enum Endpoint {
     /// The Kubernetes API over TLS.
@@ -47,7 +47,7 @@ impl Endpoint {
         }
     }
 
-    /// The write of that name, which nobody has made before.
+    /// The request that writes a new object or key with this name.
     pub(super) fn write(&self, name: &str) -> Call {
         let value = "x".repeat(VALUE_BYTES);
         match self {
@@ -66,7 +66,7 @@ impl Endpoint {
         }
     }
 
-    /// Whether an answer acknowledges a write.
+    /// Whether a response acknowledges a write.
     pub(super) fn acknowledges(&self, answer: &Answer) -> bool {
         match self {
             Self::Skiff(_) => answer.status == 201,

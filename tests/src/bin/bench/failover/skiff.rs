@@ -1,4 +1,4 @@
-//! Three servers of Skiff under the fail-over benchmark.
+//! A three-server Skiff cluster for the failover benchmark.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use skiff_tests::cluster::{Cluster, items, text};
 use super::group::{CONFIG_MAPS, Endpoint, Group};
 use crate::servers;
 
-/// Objects in one page of a list.
+/// The page size for lists.
 const PAGE: usize = 5000;
 
-/// A cluster of three servers and no node.
+/// A cluster with three servers and no nodes.
 pub(super) struct Servers(Cluster);
 
 impl Servers {

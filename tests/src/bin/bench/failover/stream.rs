@@ -1,5 +1,5 @@
-//! Clients that write at a steady pace, know all servers, and go to the next one when an attempt
-//! fails. They remember what was acknowledged and when.
+//! Clients that write at a steady rate and switch to the next server when an attempt fails. They record which writes
+//! were acknowledged, and when.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +12,10 @@ use skiff_tests::api::Connection;
 use super::group::Endpoint;
 
 const CLIENTS: usize = 4;
-/// Between two writes of a client, also after one that failed: much less than an election takes.
+/// The pause after each attempt, successful or not. Much shorter than an election.
 const PACE: Duration = Duration::from_millis(10);
-/// What a client grants an attempt before it tries the next server. A server without a leader may
-/// hold a request for seconds, and a client that waits for it would measure that instead.
+/// The timeout of one attempt. A server without a leader may hold a request for seconds, and waiting for that would
+/// distort the measured failover time.
 const ATTEMPT_MAX: Duration = Duration::from_millis(250);
 
 /// An acknowledged write.
@@ -26,14 +26,14 @@ struct Ack {
     taken: Instant,
 }
 
-/// What the clients tell.
+/// The acknowledged writes and the last error, shared by all clients.
 #[derive(Default)]
 struct Log {
     acks: Vec<Ack>,
     last_failure: String,
 }
 
-/// The clients at work.
+/// The running clients.
 pub(super) struct Stream {
     thread: JoinHandle<()>,
     stop: Arc<AtomicBool>,
@@ -41,7 +41,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Starts them, each at another server.
+    /// Starts the clients, spread over the servers.
     pub(super) fn start(endpoints: Vec<Endpoint>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let log = Arc::new(Mutex::new(Log::default()));
@@ -59,30 +59,30 @@ impl Stream {
                     })
                     .collect();
                 for client in clients {
-                    client.await.expect("a client ends well");
+                    client.await.expect("a client does not panic");
                 }
             });
         });
         Self { thread, stop, log }
     }
 
-    /// For each client when its first write that was sent after `since` was acknowledged.
+    /// For each client, when its first write sent after `since` was acknowledged.
     pub(super) fn first_taken(&self, since: Instant) -> Vec<Option<Instant>> {
         let log = locked(&self.log);
-        // The newest come last, and only some are younger than `since`.
+        // Acknowledgments are in time order, so scan backwards only as far as `since`.
         let young = log.acks.iter().rev().take_while(|ack| ack.taken > since);
         first_taken(young, since)
     }
 
-    /// Why the last attempt that failed did.
+    /// The error of the most recent failed attempt.
     pub(super) fn last_failure(&self) -> String {
         locked(&self.log).last_failure.clone()
     }
 
-    /// Ends the clients and returns the names of all writes that were acknowledged.
+    /// Stops the clients and returns the names of all acknowledged writes.
     pub(super) fn stop(self) -> BTreeSet<String> {
         self.stop.store(true, Ordering::Relaxed);
-        self.thread.join().expect("the clients end well");
+        self.thread.join().expect("the clients do not panic");
         let mut log = locked(&self.log);
         log.acks.drain(..).map(|ack| ack.name).collect()
     }
@@ -101,7 +101,7 @@ fn first_taken<'a>(acks: impl Iterator<Item = &'a Ack>, since: Instant) -> Vec<O
     first
 }
 
-/// One client: at one server at a time, over one connection.
+/// One client, which uses one connection to one server at a time.
 struct Client {
     number: usize,
     endpoints: Vec<Endpoint>,
@@ -123,12 +123,12 @@ impl Client {
     async fn write(mut self, stop: Arc<AtomicBool>, log: Arc<Mutex<Log>>) {
         let mut count = 0_u64;
         while !stop.load(Ordering::Relaxed) {
-            // A write whose fate is unknown is not tried again: each attempt has its own name.
+            // Never retry a write whose outcome is unknown: each attempt uses a new name.
             let name = format!("w{}-{count}", self.number);
             count += 1;
             let sent = Instant::now();
             let tried = tokio::time::timeout(ATTEMPT_MAX, self.attempt(&name)).await;
-            match tried.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
+            match tried.unwrap_or_else(|_| Err("timed out".to_owned())) {
                 Ok(()) => locked(&log).acks.push(Ack {
                     client: self.number,
                     name,

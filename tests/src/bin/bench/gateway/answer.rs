@@ -1,10 +1,10 @@
-//! Reading an answer with as little work as possible: the load generator shares its cores with what
-//! it measures. Pure.
+//! A minimal HTTP response parser. It must be cheap, because the load generator shares its cores with the proxy. Does
+//! no I/O.
 
-/// The body of the answer that `seen` begins with; none until all of it is there.
+/// The body of the response at the start of `seen`; `None` if it is still incomplete.
 ///
 /// # Errors
-/// The answer is not what the backends say, in words.
+/// The response head, if the status is not 200 or `Content-Length` is missing.
 pub(super) fn body(seen: &[u8]) -> Result<Option<&[u8]>, String> {
     let Some(end) = seen.windows(4).position(|four| four == b"\r\n\r\n") else {
         return Ok(None);
@@ -18,7 +18,7 @@ pub(super) fn body(seen: &[u8]) -> Result<Option<&[u8]>, String> {
     Ok(rest.get(..length))
 }
 
-/// The `Content-Length` of a head.
+/// The `Content-Length` of a response head.
 fn length(head: &[u8]) -> Option<usize> {
     const NAME: &[u8] = b"content-length:";
     let mut lines = head.split(|byte| *byte == b'\n');

@@ -1,4 +1,4 @@
-//! What the proxies lead to: for each service some HTTP/1.1 servers that always say the same.
+//! The backends behind the proxies: a few HTTP/1.1 servers per service, each with a fixed response.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -15,17 +15,17 @@ use tokio::runtime::Runtime;
 use super::{BACKENDS_EACH, SERVICES};
 use crate::machine;
 
-/// The size of an answer's body.
+/// The size of a response body.
 const BODY_BYTES: usize = 1024;
 
-/// The servers; they end with this.
+/// The running backend servers. They stop when this is dropped.
 pub(super) struct Backends {
     services: Vec<(&'static str, Vec<SocketAddr>)>,
     _runtime: Runtime,
 }
 
 impl Backends {
-    /// Starts all of them.
+    /// Starts all backend servers.
     pub(super) fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(machine::cores().div_ceil(2))
@@ -44,20 +44,20 @@ impl Backends {
         }
     }
 
-    /// The servers of each service.
+    /// The backend addresses of each service.
     pub(super) fn services(&self) -> impl Iterator<Item = (&'static str, &[SocketAddr])> {
         let all = self.services.iter();
         all.map(|(name, servers)| (*name, servers.as_slice()))
     }
 
-    /// A server of the first service.
+    /// The address of one backend of the first service.
     pub(super) fn any(&self) -> SocketAddr {
         let (_, servers) = self.services().next().expect("there are services");
         *servers.first().expect("a service has servers")
     }
 }
 
-/// A body that says whose it is.
+/// A response body that starts with the service's name.
 fn answer(service: &str) -> Bytes {
     let mut body = format!("{service}\n").into_bytes();
     body.resize(BODY_BYTES, b'x');
@@ -74,7 +74,7 @@ fn listen(runtime: &Runtime, host: IpAddr, body: Bytes) -> SocketAddr {
         let listener = tokio::net::TcpListener::from_std(listener).expect("a listener for tokio");
         loop {
             let (stream, _) = listener.accept().await.expect("a connection");
-            stream.set_nodelay(true).expect("send at once");
+            stream.set_nodelay(true).expect("set TCP_NODELAY");
             let body = body.clone();
             tokio::spawn(async move {
                 let service = service_fn(move |_| {
@@ -82,7 +82,7 @@ fn listen(runtime: &Runtime, host: IpAddr, body: Bytes) -> SocketAddr {
                     async move { Ok::<_, Infallible>(response) }
                 });
                 let served = http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-                // A proxy ends a connection as it likes.
+                // Ignore errors: a proxy may close a connection at any time.
                 served.await.unwrap_or_default();
             });
         }

@@ -1,6 +1,5 @@
-//! Clients on kept connections, each sending its next request when the last is answered. They write
-//! the bytes of a request and look for the end of its answer: more would be time that the proxy has
-//! not.
+//! Closed-loop keep-alive clients: each sends its next request when the previous response arrives. They write prebuilt
+//! bytes and parse only enough to find the end of the response, to leave the CPU to the proxy.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,16 +13,16 @@ use super::answer;
 use crate::load::Round;
 use crate::machine;
 
-/// More than any proxy's answer has, head and body.
+/// The buffer size, larger than any proxy's response including headers.
 const ANSWER_MAX: usize = 4096;
 
-/// A request, and who has to answer it.
+/// A prebuilt request, and the service that must respond to it.
 struct Ask {
     request: Vec<u8>,
     service: &'static str,
 }
 
-/// Some clients of one address.
+/// A set of clients connected to one address.
 pub(super) struct Clients {
     open: Vec<Client>,
     runtime: Runtime,
@@ -32,16 +31,16 @@ pub(super) struct Clients {
 struct Client {
     stream: TcpStream,
     asks: Arc<[Ask]>,
-    /// The request that is next.
+    /// The index of the next request.
     next: usize,
     buffer: Box<[u8; ANSWER_MAX]>,
 }
 
 impl Clients {
-    /// Connects so many, one after the other; each asks once. `services` are asked for by turns.
+    /// Connects `count` clients in sequence and sends one request from each. Requests cycle through `services`.
     ///
     /// # Panics
-    /// If one of them is not answered by the service that it asked.
+    /// If a response is missing or comes from the wrong service.
     pub(super) fn connect(
         address: SocketAddr,
         services: &'static [&'static str],
@@ -57,7 +56,7 @@ impl Clients {
             let mut open = Vec::with_capacity(count);
             for number in 0..count {
                 let mut client = Client::connect(address, Arc::clone(&asks), number).await;
-                client.ask().await.expect("an answer");
+                client.ask().await.expect("a response");
                 open.push(client);
             }
             open
@@ -65,10 +64,10 @@ impl Clients {
         Self { open, runtime }
     }
 
-    /// All of them ask again and again for so long.
+    /// Sends requests from all clients for the given time.
     ///
     /// # Panics
-    /// If any answer is missing or wrong: a figure for failures would mean nothing.
+    /// If any response is missing or wrong, because the results would be meaningless.
     pub(super) fn drive(&mut self, time: Duration) -> Round {
         let open = std::mem::take(&mut self.open);
         let began = Instant::now();
@@ -89,15 +88,15 @@ impl Clients {
         Round::of(latencies, began.elapsed())
     }
 
-    /// Each asks once, one after the other.
+    /// Sends one request from each client, in sequence.
     ///
     /// # Panics
-    /// If any answer is missing or wrong.
+    /// If any response is missing or wrong.
     pub(super) fn ask_each(&mut self) {
         let open = &mut self.open;
         self.runtime.block_on(async {
             for client in open {
-                client.ask().await.expect("an answer");
+                client.ask().await.expect("a response");
             }
         });
     }
@@ -115,8 +114,10 @@ fn ask(service: &'static str) -> Ask {
 
 impl Client {
     async fn connect(address: SocketAddr, asks: Arc<[Ask]>, next: usize) -> Self {
-        let stream = TcpStream::connect(address).await.expect("it accepts");
-        stream.set_nodelay(true).expect("send at once");
+        let stream = TcpStream::connect(address)
+            .await
+            .expect("the proxy accepts the connection");
+        stream.set_nodelay(true).expect("set TCP_NODELAY");
         Self {
             stream,
             asks,
@@ -129,14 +130,14 @@ impl Client {
         let mut latencies = Vec::new();
         let mut now = Instant::now();
         while now < end {
-            self.ask().await.expect("an answer");
+            self.ask().await.expect("a response");
             let sent = std::mem::replace(&mut now, Instant::now());
             latencies.push(now - sent);
         }
         (self, latencies)
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     async fn ask(&mut self) -> Result<(), String> {
         let ask = &self.asks[self.next % self.asks.len()];
         self.next += 1;
@@ -155,7 +156,7 @@ impl Client {
             return if body.starts_with(ask.service.as_bytes()) {
                 Ok(())
             } else {
-                Err(format!("another service than {} answered", ask.service))
+                Err(format!("the response is not from service {}", ask.service))
             };
         }
     }

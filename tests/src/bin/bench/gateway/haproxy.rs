@@ -1,5 +1,5 @@
-//! `HAProxy` under the gateway benchmark: one thread per core, no log, connections kept on both sides,
-//! the same headers to the backends as Skiff sends.
+//! Runs `HAProxy` for the gateway benchmark: one thread per core, no log, keep-alive on both sides, and the same
+//! forwarding headers as Skiff.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,7 +9,7 @@ use super::backends::Backends;
 use super::proxy::{self, Program, Proxy};
 use crate::machine;
 
-/// Where Debian puts it.
+/// The path of the binary in Debian's package.
 const PROGRAM: &str = "/usr/sbin/haproxy";
 
 pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
@@ -34,9 +34,11 @@ fn config(
     for (name, servers) in services {
         let rule = format!("  use_backend {name} if {{ path_beg /{name}/ }}\n");
         rules.push_str(&rule);
-        write!(backends, "backend {name}\n  balance leastconn\n").expect("a text takes all");
+        write!(backends, "backend {name}\n  balance leastconn\n")
+            .expect("writing to a String cannot fail");
         for (number, server) in servers.iter().enumerate() {
-            writeln!(backends, "  server s{number} {server}").expect("a text takes all");
+            writeln!(backends, "  server s{number} {server}")
+                .expect("writing to a String cannot fail");
         }
     }
     format!(

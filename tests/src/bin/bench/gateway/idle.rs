@@ -1,5 +1,4 @@
-//! What a proxy keeps in memory while ten thousand connections are open on which nothing happens, or
-//! as many of them as the limit of descriptors lets it have.
+//! Measures a proxy's memory with 10,000 idle connections, or as many as the file descriptor limit allows.
 
 use std::time::Duration;
 
@@ -12,13 +11,13 @@ use super::{PROXIES, SERVICES};
 use crate::machine;
 use crate::report::Row;
 
-/// Of a whole server with its gateway.
+/// The memory goal for a whole Skiff server, including its gateway.
 const MOST_MB: f64 = 64.0;
 const ROUNDS: usize = 3;
-/// Until buffers of a start, or of the last requests, are given back.
+/// The time allowed for a proxy to release the buffers from startup or from the last requests.
 const SETTLE: Duration = Duration::from_secs(10);
 
-/// All figures of this part; who is not installed has none.
+/// The result rows for each proxy that is installed.
 pub(super) fn rows(backends: &Backends, count: usize) -> Vec<Row> {
     let all = PROXIES.into_iter();
     all.flat_map(|(name, start)| {
@@ -28,14 +27,14 @@ pub(super) fn rows(backends: &Backends, count: usize) -> Vec<Row> {
     .collect()
 }
 
-/// Resident memory of a fresh proxy in MB, before it had connections and with all of them idle.
+/// The resident memory of a fresh proxy in MB: before any connection, and with all connections idle.
 fn measure(proxy: &Proxy, count: usize) -> [f64; 2] {
     wait::pause(SETTLE);
     let before = machine::resident_mb_of(&proxy.family());
     let mut clients = Clients::connect(proxy.address, &SERVICES, count);
     wait::pause(SETTLE);
     let after = machine::resident_mb_of(&proxy.family());
-    // A proxy that has closed some would have had an easier time.
+    // Verify that all connections are still open. A proxy that closed some would have an unfair advantage.
     clients.ask_each();
     [before, after]
 }

@@ -1,5 +1,5 @@
-//! nginx under the gateway benchmark: one worker per core, no access log, connections kept on both
-//! sides, the same headers to the backends as Skiff sends.
+//! Runs nginx for the gateway benchmark: one worker per core, no access log, keep-alive on both sides, and the same
+//! forwarding headers as Skiff.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,7 +10,7 @@ use super::backends::Backends;
 use super::proxy::{self, Program, Proxy};
 use crate::machine;
 
-/// Where Debian puts it.
+/// The path of the binary in Debian's package.
 const PROGRAM: &str = "/usr/sbin/nginx";
 
 pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
@@ -28,15 +28,15 @@ pub(super) fn start(backends: &Backends, connections: usize) -> Option<Proxy> {
     Some(Proxy::program(program, address))
 }
 
-/// Its limits of connections and of requests per connection are out of the way, and `reuseport`
-/// spreads connections evenly over the workers, as it does not by itself.
+/// Builds `nginx.conf`. The limits on connections and on requests per connection are raised so that they never apply.
+/// Without `reuseport`, nginx would spread connections unevenly over its workers.
 fn config(
     folder: &Path,
     (address, connections): (SocketAddr, usize),
     services: &[(&str, &[SocketAddr])],
 ) -> String {
     let (workers, folder) = (machine::cores(), folder.display());
-    // Of each worker, as nobody spreads them evenly.
+    // The limit is per worker, and one worker may get most of the connections.
     let most = connections + 2048;
     let (mut upstreams, mut locations) = (String::new(), String::new());
     for (name, servers) in services {
@@ -49,7 +49,7 @@ fn config(
             "  upstream {name} {{\n    least_conn;\n{servers}    keepalive 256;\n    \
              keepalive_requests 1000000000;\n  }}\n"
         )
-        .expect("a text takes all");
+        .expect("writing to a String cannot fail");
         let location = format!("    location /{name}/ {{ proxy_pass http://{name}; }}\n");
         locations.push_str(&location);
     }

@@ -1,4 +1,4 @@
-//! A proxy under test: where it listens, and which processes it is.
+//! A proxy under test: its listen address and its processes.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,10 +14,10 @@ use skiff_tests::wait;
 use super::SERVICES;
 use crate::machine;
 
-/// Until it answers, or has ended.
+/// The timeout for a proxy to start serving or to exit.
 const UP_MAX: Duration = Duration::from_secs(20);
 
-/// A proxy that runs.
+/// A running proxy.
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     running: Running,
@@ -28,23 +28,23 @@ enum Running {
     Program(Program),
 }
 
-/// A program in the foreground, with its configuration in a folder of its own.
+/// A third-party proxy running in the foreground, with its configuration in a temporary directory.
 pub(super) struct Program {
     process: Process,
-    // Dropped last: the process has files there.
+    // Dropped last, because the process has files in it.
     _folder: tempfile::TempDir,
 }
 
 impl Program {
-    /// Starts a program of Debian's; `configure` writes what it needs into the folder and returns its
-    /// arguments. Nothing if it is not installed.
+    /// Starts the program at `path`; `None` if it is not installed. `configure` writes the configuration into the
+    /// directory and returns the arguments.
     pub(super) fn start(path: &str, configure: impl FnOnce(&Path) -> Vec<String>) -> Option<Self> {
         let path = Path::new(path);
         if !path.is_file() {
             return None;
         }
         let name = path.file_name()?.to_string_lossy().into_owned();
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let args = configure(folder.path());
         let process = Process::start(&name, Command::new(path).args(args), folder.path());
         Some(Self {
@@ -56,7 +56,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // By its own hand: nginx's workers would outlive a killed master.
+        // Terminate gracefully: nginx's workers would outlive a killed master.
         if self.process.runs() {
             self.process.terminate(UP_MAX);
         }
@@ -64,26 +64,26 @@ impl Drop for Program {
 }
 
 impl Proxy {
-    /// Skiff, whose server has a gateway at an address.
+    /// Wraps a Skiff server whose gateway listens on `address`, and waits until it is ready.
     pub(super) fn skiff(cluster: Cluster, address: SocketAddr) -> Self {
         let running = Running::Skiff(Box::new(cluster));
         Self { address, running }.up()
     }
 
-    /// Another one.
+    /// Wraps a third-party proxy, and waits until it is ready.
     pub(super) fn program(program: Program, address: SocketAddr) -> Self {
         let running = Running::Program(program);
         Self { address, running }.up()
     }
 
-    /// Waits until it leads to every service.
+    /// Waits until the proxy routes to every service.
     fn up(self) -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .expect("a runtime");
         let address = self.address.to_string();
-        wait::until("the proxy leads to every service", UP_MAX, || {
+        wait::until("the proxy routes to every service", UP_MAX, || {
             runtime.block_on(async {
                 let mut connection = Connection::plain(&address).await?;
                 for service in SERVICES {
@@ -106,7 +106,7 @@ impl Proxy {
         }
     }
 
-    /// All its processes.
+    /// The proxy's main process and its descendants.
     pub(super) fn family(&self) -> Vec<Pid> {
         machine::family(match &self.running {
             Running::Skiff(cluster) => cluster.server.pid(),
@@ -115,8 +115,8 @@ impl Proxy {
     }
 }
 
-/// An address for a proxy.
+/// A free listen address for a proxy.
 pub(super) fn address() -> SocketAddr {
     let address = free_address();
-    address.parse().expect("a free address is one")
+    address.parse().expect("a valid socket address")
 }

@@ -1,5 +1,5 @@
-//! Skiff under the gateway benchmark: the gateway of a server, services without pods, and endpoints
-//! by hand.
+//! Runs Skiff for the gateway benchmark: a server with a gateway, and Services with manually created endpoints instead
+//! of pods.
 
 use std::net::SocketAddr;
 
@@ -16,13 +16,13 @@ const INGRESSES: &str = "/apis/networking.k8s.io/v1/namespaces/default/ingresses
 
 #[expect(
     clippy::unnecessary_wraps,
-    reason = "other proxies may not be installed, and all are started alike"
+    reason = "all proxies share this signature, and the others may not be installed"
 )]
 pub(super) fn start(backends: &Backends, _: usize) -> Option<Proxy> {
     let address = proxy::address();
     let cluster = Cluster::server_with(&[&format!("--gateway={address}")]);
     let api = cluster.api();
-    // The Ingress comes last: who is an endpoint from the beginning is not spared as a new one.
+    // Create the Ingress last, so that the endpoints exist from the start and get no slow start.
     for (name, servers) in backends.services() {
         let ports = json!([{"port": 80}]);
         let service = json!({"metadata": {"name": name}, "spec": {"ports": ports}});
@@ -35,7 +35,7 @@ pub(super) fn start(backends: &Backends, _: usize) -> Option<Proxy> {
     Some(Proxy::skiff(cluster, address))
 }
 
-/// One per server: each has a port of its own.
+/// An EndpointSlice for one backend. Each backend needs its own slice, because their ports differ.
 fn slice(service: &str, number: usize, server: SocketAddr) -> Value {
     let labels = json!({"kubernetes.io/service-name": service});
     json!({

@@ -1,4 +1,4 @@
-//! Requests per second, latency and CPU time through each proxy, rounds alternating.
+//! Measures requests per second, latency and CPU time through each proxy, in alternating rounds.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,14 +14,15 @@ use crate::report::Row;
 
 const CONNECTIONS: [usize; 2] = [64, 256];
 const ROUND: Duration = Duration::from_secs(5);
-/// Until connections to the backends are open and buffers are as large as they will be.
+/// The warm-up time for opening backend connections and growing buffers.
 const WARM_UP: Duration = Duration::from_secs(1);
-/// The least rate, of nginx' with one worker per core.
+/// The goal for Skiff's rate, as a minimum fraction of nginx's rate with one worker per core.
 const OF_NGINX_LEAST: f64 = 0.7;
-/// Clients and backends with nothing between them: what they take of the cores.
+/// The name of the baseline in which clients connect directly to a backend. It shows the cost of the load generator
+/// itself.
 const NO_PROXY: &str = "no proxy";
 
-/// What is asked.
+/// A proxy to measure, or the baseline without a proxy.
 struct Target {
     name: &'static str,
     address: SocketAddr,
@@ -29,7 +30,7 @@ struct Target {
     family: Vec<Pid>,
 }
 
-/// One round at one target.
+/// The measurements of one round against one target.
 struct Taken {
     round: Round,
     cpu: Duration,
@@ -43,7 +44,7 @@ impl Taken {
     }
 }
 
-/// All figures of this part.
+/// Runs the throughput rounds and returns their result rows.
 pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
     let started = PROXIES.map(|(name, start)| (name, start(backends, most)));
     let proxies = started.iter().filter_map(|(name, proxy)| {
@@ -81,7 +82,7 @@ pub(super) fn rows(backends: &Backends, most: usize, rounds: u32) -> Vec<Row> {
     rows
 }
 
-/// Rounds at each target, a different one first each time; returned by target.
+/// Runs the rounds against all targets, rotating their order. Returns the samples per target.
 fn alternate(targets: &[Target], connections: usize, rounds: u32) -> Vec<Vec<Taken>> {
     let mut taken: Vec<Vec<Taken>> = targets.iter().map(|_| Vec::new()).collect();
     for round in 0..rounds as usize {
@@ -117,7 +118,7 @@ fn figures(target: &Target, connections: usize, taken: &[Taken]) -> Vec<Row> {
     rows
 }
 
-/// Skiff's figures as shares of another proxy's, each of the same round.
+/// Skiff's results as ratios to another proxy's, compared round by round.
 fn ratios(other: &str, connections: usize, ours: &[Taken], theirs: &[Taken]) -> Vec<Row> {
     if other == NO_PROXY {
         return Vec::new();
