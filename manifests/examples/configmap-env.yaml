@@ -1,4 +1,4 @@
-# A container's environment from a ConfigMap, a Secret and the pod itself.
+# Environment variables from a ConfigMap, a Secret and the pod's own fields.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
-# Requests from outside, by host and path. Needs a gateway: `--gateway=127.0.0.1:8080` of
-# `skiff dev`, of a server or of an agent. It goes with service.yaml:
+# Routes outside requests by host and path. Apply service.yaml too, and start `skiff dev`,
+# a server or an agent with `--gateway=127.0.0.1:8080`. Then:
 #   curl -H 'Host: hello.example' http://127.0.0.1:8080/users
 apiVersion: networking.k8s.io/v1
 kind: Ingress

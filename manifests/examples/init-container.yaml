@@ -1,5 +1,5 @@
-# An init container prepares what the main container reads. Needs an image with a shell, so this
-# one is pulled from a registry unless the Engine has it.
+# An init container writes a file that the main container reads. The image needs a shell, so it
+# is pulled from a registry unless Docker already has it.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,5 +1,5 @@
-# Only pods labelled `role: client`, of any namespace, may talk to the pods of service.yaml, and only
-# at the port that they serve.
+# Only pods labelled `role: client`, in any namespace, may connect to the pods of service.yaml, and
+# only on their serving port.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

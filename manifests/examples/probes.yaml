@@ -1,5 +1,5 @@
-# The three probes: slow to start, ready after 3 s, and unhealthy after 30 s, so that the liveness
-# probe has something to find: watch RESTARTS grow in `skiff get pods -w`.
+# Startup, readiness and liveness probes. The container starts slowly, is ready after 3 s and turns
+# unhealthy after 30 s. Watch RESTARTS grow in `skiff get pods -w`.
 apiVersion: v1
 kind: Pod
 metadata:

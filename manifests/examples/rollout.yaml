@@ -1,4 +1,4 @@
-# A Deployment to roll back and forth: `skiff set image deploy/web web=skiff/shop:v2`, then
+# A Deployment for trying rollouts: `skiff set image deploy/web web=skiff/shop:v2`, then
 # `skiff rollout undo deploy/web`.
 apiVersion: apps/v1
 kind: Deployment

@@ -1,4 +1,4 @@
-# Two pods behind one name. Inside the cluster: http://hello (from the same namespace) or
+# A NodePort Service for two pods. Inside the cluster: http://hello (from the same namespace) or
 # http://hello.default. From outside: port 30080 of every node.
 apiVersion: v1
 kind: Service
@@ -13,7 +13,7 @@ spec:
       targetPort: http
       nodePort: 30080
 ---
-# The pods themselves by name, without an address in between: `hello-pods` has one address per pod.
+# A headless Service: the DNS name `hello-pods` resolves to the pods' addresses.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# The shop's own namespace; deleting it removes everything that the other files made.
+# The shop's namespace. Deleting it deletes the objects of all other files.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,4 +1,4 @@
-# What each customer wants to buy, at http://cart for the others and /cart from outside.
+# Shopping carts: http://cart inside the cluster, /cart from outside.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
       port: 80
       targetPort: http
 ---
-# It keeps the carts in memory, so there is one of it, and whoever restarts it empties the carts.
+# One replica, because the carts are in memory. A restart empties them.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,4 +1,4 @@
-# What a visitor sees: the state of the whole shop.
+# The front page, which shows the state of the whole shop.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
       port: 80
       targetPort: http
 ---
-# It remembers nothing, so there may be any number of it, and a rollout replaces them in steps.
+# Stateless, so it can be scaled freely and replaced by a rolling update.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

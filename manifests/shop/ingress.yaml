@@ -1,5 +1,5 @@
-# The way in from outside, through any gateway of the cluster (`--gateway`): each service by its path,
-# and the front for everything else.
+# Routes outside requests through any gateway (`--gateway`): one path for each service,
+# and the front page for all other paths.
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:

@@ -1,4 +1,4 @@
-# Turns a cart into an order by asking user, cart and payment; /orders from outside.
+# Turns a cart into an order by calling user, cart and payment; /orders from outside.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
       port: 80
       targetPort: http
 ---
-# It keeps the last orders in memory, so there is one of it.
+# One replica, because recent orders are in memory.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

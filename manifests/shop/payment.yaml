@@ -1,4 +1,4 @@
-# Takes the money, at http://payment for the others and /pay from outside.
+# Payments: http://payment inside the cluster, /pay from outside.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
       port: 80
       targetPort: http
 ---
-# Its key.
+# The payment service's key.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -23,7 +23,7 @@ metadata:
 stringData:
   key: not-a-real-key
 ---
-# It remembers nothing, so there may be any number of it.
+# Stateless, so it can be scaled freely.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

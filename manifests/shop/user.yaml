@@ -1,4 +1,4 @@
-# Who the customers are, at http://user for the others and /users from outside.
+# Customer accounts: http://user inside the cluster, /users from outside.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
       port: 80
       targetPort: http
 ---
-# It remembers nothing, so there may be any number of it; two, so that losing a node costs none.
+# Stateless. Two replicas, so that the service survives the loss of a node.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
